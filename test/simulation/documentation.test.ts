@@ -60,6 +60,7 @@ const simulatorCheckers = [
   'cache-matches-disk',
   'one-replica-a-machine',
   'one-cluster',
+  'watch-tells-in-time',
 ];
 
 test.each([

@@ -23,7 +23,7 @@ export class Onlookers {
   readonly limits: LimitClients;
   readonly backups: Backups;
   readonly completeBackups: CompleteBackups;
-  readonly #watchers: Watchers;
+  readonly watchers: Watchers;
   readonly #scanners: Scanners;
   readonly #exporters: Exporters;
   readonly #rangeDeleters: RangeDeleters;
@@ -37,7 +37,7 @@ export class Onlookers {
 
   constructor(dependencies: WatchersDependencies) {
     this.limits = new LimitClients(dependencies);
-    this.#watchers = new Watchers(dependencies);
+    this.watchers = new Watchers(dependencies);
     this.#scanners = new Scanners(dependencies);
     this.#exporters = new Exporters(dependencies);
     this.#rangeDeleters = new RangeDeleters(dependencies);
@@ -53,7 +53,7 @@ export class Onlookers {
   }
 
   start(): void {
-    this.#watchers.start();
+    this.watchers.start();
     this.#scanners.start();
     this.#exporters.start();
     this.#rangeDeleters.start();
@@ -73,7 +73,7 @@ export class Onlookers {
   async stop(): Promise<void> {
     this.#diskCopies.stop();
     await this.limits.stop();
-    await this.#watchers.stop();
+    await this.watchers.stop();
     await this.#scanners.stop();
     await this.#exporters.stop();
     await this.#rangeDeleters.stop();
@@ -90,7 +90,7 @@ export class Onlookers {
   /** Checks each client's view against the replicas, which must have converged. */
   async end(history: RunHistory): Promise<readonly Violation[]> {
     return [
-      ...(await this.#watchers.end(history)),
+      ...(await this.watchers.end(history)),
       ...(await this.#scanners.end(history)),
       ...(await this.#exporters.end()),
       ...(await this.#rangeDeleters.end()),

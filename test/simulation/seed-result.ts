@@ -1,5 +1,6 @@
 import type { ExemptionCounts } from '../checkers/exemptions.ts';
 import type { RunHistory, Violation } from '../checkers/history.ts';
+import type { WatchCounts } from '../checkers/watch-tells-in-time.ts';
 
 /** The result of one run. It contains no real times, so the same plan gives an equal result on every machine. */
 export interface SeedResult {
@@ -46,6 +47,7 @@ export interface RunCounts {
   readonly keysClosed: number;
   readonly journal?: JournalCounts;
   readonly locks?: LockCounts | undefined;
+  readonly watches?: WatchCounts | undefined;
   readonly exemptions?: ExemptionCounts;
 }
 

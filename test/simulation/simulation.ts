@@ -120,6 +120,7 @@ class Simulation {
   #history: RunHistory | undefined;
   #users: Users | undefined;
   #lockCounts: SeedResult['counts']['locks'];
+  #watchCounts: SeedResult['counts']['watches'];
   #reached: readonly string[] = [];
 
   constructor(plan: SeedPlan, { trace, programOf }: SimulationOptions) {
@@ -177,6 +178,7 @@ class Simulation {
     this.#startOperators();
     onlookers.start();
     this.#lockCounts = onlookers.lockHolders.counts;
+    this.#watchCounts = onlookers.watchers.deadlines;
     let working = 0;
     for (const plan of this.#plan.clients) {
       working++;
@@ -398,6 +400,7 @@ class Simulation {
         keysClosed: this.#cluster.observer.keysClosed,
         journal: this.#cluster.journal.counts,
         locks: this.#lockCounts,
+        watches: this.#watchCounts,
         exemptions: takeUses(),
         events: this.#scheduler.executed,
       },

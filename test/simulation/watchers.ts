@@ -1,8 +1,16 @@
-/** Runs the watchers, and checks at the end that each one knows the final state. */
+/** Runs the watchers. Checks that the steady ones get their events in time, and that each one knows the final state. */
 
 import { KeyRange } from '../../src/gen/kindred/v1/types.ts';
 import type { WatchRequest } from '../../src/gen/kindred/v1/watch.ts';
 import type { RunHistory, Violation } from '../checkers/history.ts';
+import {
+  noWatchCounts,
+  type WatchBounds,
+  type WatchCounts,
+  type WatchedHistory,
+  WatchTimes,
+  watchBounds,
+} from '../checkers/watch-tells-in-time.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { HistoryRecorder } from '../workload/history-recorder.ts';
 import { groupOfText, keyFields } from '../workload/key-text.ts';
@@ -11,7 +19,7 @@ import type { EventOwner, Scheduler } from './kernel/scheduler.ts';
 import type { SimulatedEnv } from './kernel/simulated-env.ts';
 import type { KeyName, SeedPlan } from './plan/seed-plan.ts';
 import type { VirtualTime } from './virtual-time.ts';
-import type { Cluster } from './world/cluster.ts';
+import { type Cluster, defaultRepair } from './world/cluster.ts';
 import { eventKind, type World } from './world/world.ts';
 
 export interface WatchersDependencies {
@@ -36,11 +44,24 @@ const stoppedWithinMs = 20_000;
 /** The interval between checks of the watchers' state. */
 const pollMs = 100;
 
+interface SteadyWatcher {
+  readonly watcher: Watcher;
+  readonly times: WatchTimes;
+  readonly bucket: string;
+  readonly isWatched: (key: string) => boolean;
+  readonly atMs: number;
+}
+
 export class Watchers {
+  readonly deadlines: WatchCounts = noWatchCounts();
   readonly #deps: WatchersDependencies;
   readonly #watchers: readonly Watcher[];
   /** The start times of the watchers that start late. */
   readonly #laterMs = new Map<Watcher, number>();
+  readonly #steady: readonly SteadyWatcher[];
+  readonly #bounds: WatchBounds;
+  /** The missed deadlines of the steady watchers. */
+  readonly #late: Violation[] = [];
   #isStopped = false;
 
   constructor(dependencies: WatchersDependencies) {
@@ -72,15 +93,31 @@ export class Watchers {
     const sharing = overlapping.map((shared, index) =>
       watcherOf(`x${index + 1}`, 'default', index !== 1, shared),
     );
-    this.#watchers = [...first, ...sharing, ...this.#laterMs.keys()];
+    const others = [...first, ...sharing, ...this.#laterMs.keys()];
+    const random = randomFor('steady watchers');
+    const startsMs = plan.steadyWatchersMs ?? (first.length === 0 ? [] : usualStartsMs(random, plan));
+    this.#steady = startsMs.map((atMs, index) => {
+      const name = `s${index + 1}`;
+      const bucket = plan.steadyWatchersMs === undefined && index === 2 ? 'lww' : 'default';
+      const part = index % 2 === 1 ? overlappingTargets(random, keys)[random.below(3)] : undefined;
+      const watcher = watcherOf(name, bucket, part === undefined || random.percent(50), part);
+      const isWatched = part?.isWatched ?? (() => true);
+      return { watcher, times: new WatchTimes(name, bucket), bucket, isWatched, atMs };
+    });
+    this.#bounds = watchBounds((plan.repair ?? defaultRepair).comparisonMs);
+    this.#watchers = [...others, ...this.#steady.map(({ watcher }) => watcher)];
   }
 
   start(isLast = false): void {
     const { scheduler, owner } = this.#deps;
     for (const watcher of this.#watchers) {
-      const laterMs = isLast ? undefined : this.#laterMs.get(watcher);
+      const index = isLast ? -1 : this.#steady.findIndex((each) => each.watcher === watcher);
+      const steady = this.#steady[index];
+      const laterMs = isLast ? undefined : (steady?.atMs ?? this.#laterMs.get(watcher));
       scheduler.at(scheduler.nowMicros + (laterMs ?? 0) * 1_000, owner, eventKind.client, () => {
-        if (laterMs === undefined || !this.#isStopped) void watcher.run(isLast || laterMs !== undefined);
+        if (laterMs !== undefined && this.#isStopped) return;
+        if (steady === undefined) void watcher.run(isLast || laterMs !== undefined);
+        else void watcher.runSteadily(steady.times, index);
       });
     }
   }
@@ -88,11 +125,34 @@ export class Watchers {
   /** Resolves when no call is in flight. */
   async stop(): Promise<void> {
     const { time } = this.#deps;
+    if (!this.#isStopped && this.#steady.length > 0) await this.#checkDeadlines();
     this.#isStopped = true;
     for (const watcher of this.#watchers) watcher.stop();
     if (this.#watchers.length === 0) return;
     const areStopped = (): boolean => this.#watchers.every(({ isUnderWay }) => !isUnderWay);
     await time.until(areStopped, time.nowMs + stoppedWithinMs, 'all watchers stop');
+  }
+
+  /** Waits until the steady watchers have received everything or the last deadline has passed. The faults must have ended. */
+  async #checkDeadlines(): Promise<void> {
+    const { time, cluster, recorder } = this.#deps;
+    const watched = this.#steady.map(({ times, bucket, isWatched }) => {
+      const keys = recorder
+        .keys()
+        .filter((each) => each.bucket === bucket && isWatched(each.key))
+        .filter(({ key }) => this.#deps.keys.some((each) => each.bucket === bucket && each.key === key))
+        .map((each): WatchedHistory => ({ ...each, ...cluster.observed(bucket, each.key) }));
+      return { times, bucket, keys };
+    });
+    const bounds = this.#bounds;
+    const lastMs = time.nowMs + bounds.changeMs;
+    const isUpToDate = time.seldom(pollMs, () => watched.every(({ times, keys }) => times.isUpToDate(keys)));
+    await time.until(() => isUpToDate() || time.nowMs > lastMs, lastMs + pollMs, 'time passes');
+    const { memoryLosses } = cluster.faults;
+    for (const { times, bucket, keys } of watched) {
+      const run = { ...cluster.health.of(bucket), keys, memoryLosses, bounds, endedMs: time.nowMs };
+      this.#late.push(...times.check(run, this.deadlines));
+    }
   }
 
   /** Resumes the watchers from their tokens, and checks that they catch up with the converged replicas. */
@@ -120,7 +180,10 @@ export class Watchers {
     const skewMs = 2 * (wallClocks?.errorMsMax ?? 0);
     const { corruptions } = this.#deps.cluster;
     const repairedMs = corruptions?.repairedMs.bind(corruptions);
-    return this.#watchers.flatMap(({ watched }) => watched.proven(memoryLosses, writes, skewMs, repairedMs));
+    const wrong = this.#watchers.flatMap(({ watched }) =>
+      watched.proven(memoryLosses, writes, skewMs, repairedMs),
+    );
+    return [...wrong, ...this.#late];
   }
 
   get counts(): { readonly changes: number; readonly gaps: number } {
@@ -128,6 +191,12 @@ export class Watchers {
       this.#watchers.reduce((total, watcher) => total + pick(watcher), 0);
     return { changes: sum(({ changes }) => changes), gaps: sum(({ gaps }) => gaps) };
   }
+}
+
+/** Three steady watchers start with the run, and two more during the faults. */
+function usualStartsMs(random: SeededRandom, { faults }: SeedPlan): readonly number[] {
+  const lastMs = Math.max(1, ...faults.map(({ atMs }) => atMs));
+  return [0, 0, 0, random.below(lastMs), random.below(lastMs)];
 }
 
 /** Returns a prefix, a key and a range in the default bucket, which all include the same key. */

@@ -1,6 +1,9 @@
 /**
  * A client that watches a bucket for the whole run, and frequently disconnects and resumes through any node. It gets the initial
  * state either from the watch or by reading all keys. It occasionally stalls, rolls back to an earlier token, or starts over.
+ *
+ * A steady watcher behaves like the client libraries instead. It stays on its node until the stream fails or the node stops
+ * responding, and then resumes on another node.
  */
 
 import type { Env } from '../../src/env/env.ts';
@@ -9,6 +12,7 @@ import { ConsistencyLevel, ReadOptions } from '../../src/gen/kindred/v1/types.ts
 import type { WatchRequest, WatchResponse } from '../../src/gen/kindred/v1/watch.ts';
 import type { SeenVersion } from '../checkers/history.ts';
 import { type ToldState, WatchedKeys, type WatcherMemory } from '../checkers/watch-tells-all.ts';
+import type { WatchTimes } from '../checkers/watch-tells-in-time.ts';
 import type { KeyName } from '../simulation/plan/seed-plan.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { CallOptions, CallResult, ClientTransport } from './client-transport.ts';
@@ -16,16 +20,22 @@ import { type HistoryRecorder, seenVersion } from './history-recorder.ts';
 import { keyFields, textOfKey } from './key-text.ts';
 
 /** A period in which the client stops reading its stream. */
-export interface Sleep {
+interface Sleep {
   readonly forMs: number;
   /** Called with the number of messages that were queued. */
   readonly awoke: (waiting: number) => void;
 }
 
+export interface WatchOptions extends CallOptions {
+  readonly sleep?: Sleep | undefined;
+  /** If set, the client probes the node, and cancels the call when the node is silent or this function returns false. */
+  readonly isWanted?: (() => boolean) | undefined;
+}
+
 export interface WatchingTransport extends Pick<ClientTransport, 'get'> {
   watch(
     request: WatchRequest,
-    options: CallOptions & { readonly sleep?: Sleep | undefined },
+    options: WatchOptions,
     onMessage: (message: WatchResponse) => void,
   ): Promise<CallResult<undefined>>;
 }
@@ -53,6 +63,8 @@ export interface WatcherOptions {
 
 const noBytes = new Uint8Array(0);
 const readTimeoutMs = 1_000;
+/** Longer than any run. */
+const steadyTimeoutMs = 3_600_000;
 const sleepPercent = 15;
 /** Kept low, because old tokens expose more bugs. */
 const storeAgainPercent = 10;
@@ -77,6 +89,8 @@ export class Watcher {
   #reading = 0;
   /** True once the watcher has received or read the initial state. */
   #isComplete = false;
+  /** Set while the watcher is steady. */
+  #times: WatchTimes | undefined;
   #stored: { readonly token: Uint8Array; readonly memory: WatcherMemory } | undefined;
 
   constructor(dependencies: WatcherDependencies, options: WatcherOptions) {
@@ -102,19 +116,10 @@ export class Watcher {
       if (!isLast && shared === undefined) this.#lapse();
       const sleep = !isLast && random.percent(sleepPercent) ? this.#drawSleep() : undefined;
       const timeoutMs = (sleep?.forMs ?? 0) + random.pick([200, 2_000, 6_000, 12_000]);
-      const request: WatchRequest = {
-        target: shared?.target ?? {
-          $case: 'range',
-          value: { bucket: this.#options.bucket, prefix: noBytes, start: noBytes, end: noBytes },
-        },
-        resumeToken: this.#token,
-        includeCurrent: this.#options.isCurrentWanted,
-        omitData: false,
-      };
       const sharedNode = transports[Math.floor(env.clock.monotonicMs() / sharedNodeMs) % transports.length];
       const isShared = shared !== undefined && sharedNode !== undefined && random.percent(sharedNodePercent);
       await (isShared ? sharedNode : random.pick(transports)).watch(
-        request,
+        this.#request,
         { timeoutMs, sleep },
         (message) => this.#hear(message),
       );
@@ -123,8 +128,46 @@ export class Watcher {
     this.#isUnderWay = false;
   }
 
+  /** Runs as a steady watcher until `stop`, starting with the member at index `first`. */
+  async runSteadily(times: WatchTimes, first: number): Promise<void> {
+    const { random, transports, env } = this.#deps;
+    const options = { timeoutMs: steadyTimeoutMs, isWanted: () => !this.#isStopped };
+    this.#isUnderWay = true;
+    this.#times = times;
+    times.awaitsSync(env.clock.monotonicMs());
+    /** The nodes that were tried since the last message. */
+    let tried: WatchingTransport[] = [];
+    let next = transports[first % transports.length] as WatchingTransport;
+    while (!this.#isStopped) {
+      const transport = next;
+      tried.push(transport);
+      await transport.watch(this.#request, options, (message) => {
+        tried = [transport];
+        this.#hear(message);
+      });
+      await new Promise<void>((resolve) => env.timers.after(random.between(20, 200), resolve));
+      if (transports.every((each) => tried.includes(each))) tried = [];
+      next = random.pick(transports.filter((each) => !tried.includes(each)));
+    }
+    this.#times = undefined;
+    this.#isUnderWay = false;
+  }
+
   stop(): void {
     this.#isStopped = true;
+  }
+
+  get #request(): WatchRequest {
+    const { shared, bucket, isCurrentWanted } = this.#options;
+    return {
+      target: shared?.target ?? {
+        $case: 'range',
+        value: { bucket, prefix: noBytes, start: noBytes, end: noBytes },
+      },
+      resumeToken: this.#token,
+      includeCurrent: isCurrentWanted,
+      omitData: false,
+    };
   }
 
   /** Randomly rolls back or resets the watcher between calls. */
@@ -172,7 +215,9 @@ export class Watcher {
   }
 
   #hear({ changes, gap, synced, resumeToken }: WatchResponse): void {
+    const nowMs = this.#deps.env.clock.monotonicMs();
     if (gap) {
+      this.#times?.awaitsSync(nowMs);
       this.gaps++;
       this.#resetHistory();
     }
@@ -181,13 +226,15 @@ export class Watcher {
         bucket: this.#options.bucket,
         key: wireKey === undefined ? '' : textOfKey(wireKey),
       };
-      if (this.#options.shared?.isWatched(key.key) === false)
-        this.watched.unwatched(key, this.#deps.env.clock.monotonicMs());
+      if (this.#options.shared?.isWatched(key.key) === false) this.watched.unwatched(key, nowMs);
       if (state === undefined || !this.#keys.has(key.key)) continue;
       this.changes++;
-      this.watched.told(key, this.#toldState(key, state), this.#deps.env.clock.monotonicMs(), replayed);
+      const told = this.#toldState(key, state);
+      this.watched.told(key, told, nowMs, replayed);
+      this.#times?.told(key.key, told, nowMs);
     }
-    if (synced) this.watched.synced(this.#options.bucket, this.#deps.env.clock.monotonicMs());
+    if (synced) this.watched.synced(this.#options.bucket, nowMs);
+    if (synced) this.#times?.synced(nowMs);
     if (synced && this.#options.isCurrentWanted) this.#isComplete = true;
     else if (synced) void this.#readAll(++this.#reading);
     this.#token = resumeToken;

@@ -135,6 +135,30 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     ],
   },
   {
+    name: 'cut-off-node-keeps-watches',
+    bug: 'a node that has lost its quorum keeps its watches open, although it no longer hears of changes',
+    repeats: 'etcd-io/etcd#8980 and kubernetes/kubernetes#89488: watches on a partitioned member go stale',
+    patches: [
+      {
+        file: 'src/membership/stream-guard.ts',
+        was: 'if (this.#lost.size === 0) return undefined;',
+        becomes: 'if (this.#lost.size >= 0) return undefined;',
+      },
+    ],
+  },
+  {
+    name: 'watch-waits-for-anti-entropy',
+    bug: 'a new watch waits for an anti-entropy exchange of all buckets, although it watches only one',
+    repeats: 'watches that do not start while a member catches up on unrelated keys',
+    patches: [
+      {
+        file: 'src/watch/build-watch.ts',
+        was: 'antiEntropy.compareKeys(peer, replication, keys)',
+        becomes: 'antiEntropy.compare({ peer, replication })',
+      },
+    ],
+  },
+  {
     name: 'expiry-reported-unread',
     bug: 'a watch reports expiry without checking whether the key was renewed',
     repeats: 'caches that expire keys by their own stale TTL',

@@ -134,7 +134,7 @@ test('every mixed plan has enough clients and faults', () => {
 });
 
 test('watch scenarios can be saved, and leave the first seeds unchanged', () => {
-  const watched = some.slice(0, 30).map((seed) => planOf(seed, 'watches'));
+  const watched = some.slice(0, 40).map((seed) => planOf(seed, 'watches'));
   for (const plan of watched) expect(parsePlan(JSON.parse(printPlan(plan)))).toEqual(plan);
   expect(watched.findIndex(({ lateWatchersMs }) => lateWatchersMs !== undefined)).toBeGreaterThanOrEqual(19);
 });

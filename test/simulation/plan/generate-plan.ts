@@ -45,6 +45,7 @@ import {
   withTransactors,
 } from './transaction-clients.ts';
 import { usersPlanOf } from './user-stories.ts';
+import { outageStoryOf, withOutageStory } from './watch-outages.ts';
 import { watchStoryOf, withWatchStory } from './watch-stories.ts';
 import { withRangeDeleters, withScanners, withWatchers } from './whole-bucket-clients.ts';
 
@@ -199,6 +200,8 @@ function profilePlanOf(seed: number, about: PlanProfile | undefined): SeedPlan {
   }
   if (about === 'watches') {
     const random = new SeededRandom(seed + watchingStream);
+    const outage = outageStoryOf(seed);
+    if (outage !== undefined) return withOutageStory(random, planOf(seed, 'quiet'), outage);
     const story = watchStoryOf(seed);
     if (story !== undefined) return withWatchStory(random, planOf(seed, 'quiet'), story);
     return withTransactors(withWatchers(random, planOf(seed, random.pick(stories))), 40);

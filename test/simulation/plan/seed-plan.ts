@@ -31,6 +31,8 @@ export interface SeedPlan {
   readonly watchers?: number | undefined;
   /** The start times of additional watchers, which read the initial state and never discard it. */
   readonly lateWatchersMs?: readonly number[] | undefined;
+  /** The start times of the watchers that behave like the client libraries. By default, a plan with `watchers` has five. */
+  readonly steadyWatchersMs?: readonly number[] | undefined;
   /** The number of clients that scan buckets. */
   readonly scanners?: number | undefined;
   /** The number of clients that export all keys and import them under other names. */

@@ -1,6 +1,7 @@
 /** Reports a campaign's progress. A terminal gets one line that updates in place, and a pipe gets periodic lines. */
 
 import { type ExemptionCounts, type ExemptionName, noUses, usesText } from '../../checkers/exemptions.ts';
+import { noWatchCounts, type WatchCounts } from '../../checkers/watch-tells-in-time.ts';
 import type { PlanProfile } from '../plan/seed-plan.ts';
 import type { JournalCounts, LockCounts } from '../seed-result.ts';
 import type { SeedReport } from './seed-process.ts';
@@ -21,6 +22,7 @@ export interface Totals {
   closing: number;
   readonly journal: JournalCounts;
   readonly locks: LockCounts;
+  readonly watches: WatchCounts;
   readonly exemptions: ExemptionCounts;
   events: number;
   virtualMs: number;
@@ -53,6 +55,7 @@ export function noTotals(): Totals {
     closing: 0,
     journal: { commits: 0, keysOnBothPaths: 0, redone: 0, dropped: 0 },
     locks: { acquired: 0, queued: 0, abandoned: 0, orderedPairs: 0 },
+    watches: noWatchCounts(),
     exemptions: noUses(),
     events: 0,
     virtualMs: 0,
@@ -91,6 +94,8 @@ export function addReport(
     totals.journal[name as keyof JournalCounts] += count;
   for (const [name, count] of Object.entries(counts.locks ?? {}))
     totals.locks[name as keyof LockCounts] += count;
+  for (const [name, count] of Object.entries(counts.watches ?? {}))
+    totals.watches[name as keyof WatchCounts] += count;
   for (const [name, count] of Object.entries(counts.exemptions ?? {}))
     totals.exemptions[name as ExemptionName] += count;
   totals.events += counts.events;
@@ -125,6 +130,7 @@ export function summary(totals: Totals, elapsedMs: number): string {
       `clocks compacted in ${grouped(totals.closing)} seeds`,
     journalText(totals.journal),
     locksText(totals.locks),
+    watchesText(totals.watches),
     profilesText(totals.profiles),
     Object.entries(totals.coverage)
       .sort(([, a], [, b]) => b - a)
@@ -141,6 +147,14 @@ function locksText({ acquired, queued, abandoned, orderedPairs }: LockCounts): s
   return (
     `${grouped(acquired)} locks acquired (${grouped(queued)} from the queue), ${grouped(abandoned)} waits abandoned, ` +
     `order checked for ${grouped(orderedPairs)} pairs of waiters`
+  );
+}
+
+function watchesText({ changes, syncs, degradedChanges, degradedSyncs }: WatchCounts): string {
+  if (changes + syncs === 0) return '';
+  return (
+    `watch deadlines checked for ${grouped(changes)} changes (${grouped(degradedChanges)} during an outage) ` +
+    `and ${grouped(syncs)} syncs (${grouped(degradedSyncs)} during an outage)`
   );
 }
 

@@ -73,7 +73,7 @@ import { WatchRequest, WatchResponse } from '../../../src/gen/kindred/v1/watch.t
 import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/error-detail.ts';
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { CallOptions, CallResult, ClientTransport } from '../../workload/client-transport.ts';
-import type { Sleep } from '../../workload/watcher.ts';
+import type { WatchOptions } from '../../workload/watcher.ts';
 import type { EventOwner } from '../kernel/scheduler.ts';
 import type { ServerCall, SimulatedClientPort } from './client-port.ts';
 import { eventKind, type World } from './world.ts';
@@ -99,9 +99,6 @@ export interface SimulatedClient {
   readonly token?: string | undefined;
 }
 
-/** Only watchers sleep. */
-type SleepyOptions = CallOptions & { readonly sleep?: Sleep | undefined };
-
 interface MessageCodec<T> {
   encode(message: T): { finish(): Uint8Array };
   decode(bytes: Uint8Array): T;
@@ -117,10 +114,14 @@ export interface UnaryMethod {
 const service = '/kindred.v1.KeyValueService/';
 const clusterService = '/kindred.v1.ClusterService/';
 const operationService = '/kindred.v1.OperationService/';
+const cancelled = 1;
 const unavailable = 14;
 const deadlineExceeded = 4;
 /** How often the library transparently retries a call after a broken connection. It retries once and sets a header. */
 const libraryRetryPercent = 25;
+/** The client libraries probe the node of a watch at this interval, and leave a node that has been silent for `silentMsMax`. */
+const probeMs = 250;
+const silentMsMax = 3_000;
 
 export class ClientConnection implements ClientTransport {
   readonly node: string;
@@ -221,7 +222,7 @@ export class ClientConnection implements ClientTransport {
 
   watch(
     request: WatchRequest,
-    options: SleepyOptions,
+    options: WatchOptions,
     onMessage: (message: WatchResponse) => void,
   ): Promise<CallResult<undefined>> {
     const bytes = encode(WatchRequest, request);
@@ -408,7 +409,7 @@ export class ClientConnection implements ClientTransport {
     method: string,
     request: Buffer,
     messages: readonly Buffer[] | undefined,
-    options: SleepyOptions,
+    options: WatchOptions,
     onMessage: (bytes: Uint8Array) => void,
   ): Promise<CallResult<undefined>> {
     const first = await this.#attempt(method, request, messages, options, 0, onMessage);
@@ -422,7 +423,7 @@ export class ClientConnection implements ClientTransport {
     method: string,
     request: Buffer,
     messages: readonly Buffer[] | undefined,
-    { timeoutMs, sleep }: SleepyOptions,
+    { timeoutMs, sleep, isWanted }: WatchOptions,
     attempts: number,
     onMessage: (bytes: Uint8Array) => void,
   ): Promise<CallResult<undefined>> {
@@ -506,10 +507,25 @@ export class ClientConnection implements ClientTransport {
         direction: delay === 'blocked' ? 'lost' : 'sent',
         text: `${method}${attempts > 0 ? ' (transparent retry)' : ''}`,
       });
-      if (delay === 'blocked') return;
-      const late = trace === undefined ? '' : this.#path.lateTo(delay);
       const sentMicros = scheduler.nowMicros;
       const target = this.#path.port();
+      const probe = (silentMs: number): void => {
+        if (over) return;
+        if (silentMs < silentMsMax && isWanted?.() === true) {
+          const isAlive = delay !== 'blocked' && !isBroken && target?.owner.state === 'running';
+          scheduler.at(scheduler.nowMicros + probeMs * 1000, this.#owner, eventKind.client, () =>
+            probe(isAlive ? 0 : silentMs + probeMs),
+          );
+          return;
+        }
+        finish(failed(cancelled, 'the client left the node'));
+        // If the cancellation is lost, the node's keepalive ends the call instead.
+        if (target !== undefined && delay !== 'blocked')
+          scheduler.at(scheduler.nowMicros + delay, target.owner, eventKind.call, () => call?.cancel());
+      };
+      if (isWanted !== undefined) probe(0);
+      if (delay === 'blocked') return;
+      const late = trace === undefined ? '' : this.#path.lateTo(delay);
       const arrive = (port: SimulatedClientPort): void => {
         trace?.add({
           atMicros: scheduler.nowMicros,

@@ -39,6 +39,7 @@ import { CorruptionObserver } from './corruption-observer.ts';
 import { allOf, DiskObserver, deadSinceMicros, replicaState } from './disk-observer.ts';
 import { ExchangeObserver } from './exchange-observer.ts';
 import { FaultInjector } from './fault-injector.ts';
+import { HealthObserver } from './health-observer.ts';
 import { HintObserver } from './hint-observer.ts';
 import { Idleness } from './idleness.ts';
 import { JournalObserver } from './journal-observer.ts';
@@ -58,7 +59,7 @@ import type { World } from './world.ts';
 const hash64 = await loadHash64();
 /** The default grace period. */
 const dayMs = 24 * 3_600_000;
-const defaultRepair = { comparisonMs: 2_000 };
+export const defaultRepair = { comparisonMs: 2_000 };
 /** The Merkle tree rebuild interval in plans with compaction or corruption. Corruption is found only when a record is read. */
 const rebuildMs = 8_000;
 
@@ -108,6 +109,7 @@ export class Cluster {
   readonly hints: HintObserver | undefined;
   readonly exchanges: ExchangeObserver = new ExchangeObserver(() => this.#nowMs);
   readonly maps: MapObserver;
+  readonly health: HealthObserver;
   readonly idleness: Idleness;
   readonly copier: MachineCopier;
   /** Absent if the plan has no regions. */
@@ -241,6 +243,7 @@ export class Cluster {
         for (const connections of this.#connections) this.#leadToMembers(connections);
       },
     });
+    this.health = new HealthObserver(this.#processes, this.faults, this.maps);
     this.regions =
       plan.regions &&
       new RegionObserver(

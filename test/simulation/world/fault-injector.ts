@@ -33,7 +33,10 @@ export class FaultInjector {
   readonly memoryLosses: MemoryLoss[] = [];
   /** The faults with an intensity, such as freezes and low disks, in the order in which they began. */
   readonly periods: FaultPeriod[] = [];
+  /** The faults that have begun, in order. */
+  readonly begun: { readonly fault: FaultPlan; readonly atMs: number }[] = [];
   injected = 0;
+  healedMs: number = Number.POSITIVE_INFINITY;
   readonly #world: World;
   readonly #network: SimulatedNetwork;
   readonly #processes: ReadonlyMap<string, SimulatedProcess>;
@@ -47,7 +50,6 @@ export class FaultInjector {
   readonly #copies = new Map<number, DiskCopy>();
   /** Faults that begin with the next cluster map. */
   #forNextMap: (() => void)[] = [];
-  readonly #begun: { readonly fault: FaultPlan; readonly atMs: number }[] = [];
   #healed = false;
   /** True if the run lasts long enough for an unrepairable corrupt record to be dropped. */
   #givesUpCorruption = false;
@@ -71,7 +73,7 @@ export class FaultInjector {
         if (this.#healed) return;
         this.#notify(`fault ${fault.id} begins: ${describe(fault)}`);
         this.injected++;
-        this.#begun.push({ fault, atMs: this.#world.scheduler.nowMicros / 1000 });
+        this.begun.push({ fault, atMs: this.#world.scheduler.nowMicros / 1000 });
         this.#begin(fault);
       };
       const { afterMapMs } = fault;
@@ -94,7 +96,7 @@ export class FaultInjector {
 
   /** Returns true if a fault has kept messages from passing between a client and `leader` through `node` in this period. */
   hasSilenced(node: string, leader: string, fromMs: number, untilMs: number): boolean {
-    return this.#begun.some(({ fault, atMs }) => {
+    return this.begun.some(({ fault, atMs }) => {
       if (!('forMs' in fault) || atMs + fault.forMs < fromMs || atMs > untilMs) return false;
       if (fault.kind === 'client-cut') return fault.node === node;
       if ('node' in fault) return pauses.has(fault.kind) && [node, leader].includes(fault.node);
@@ -107,7 +109,7 @@ export class FaultInjector {
 
   /** Returns true if a fault other than that of a clock or a client's link was active in this period. */
   hasDisturbedNodes(fromMs: number, untilMs: number): boolean {
-    return this.#begun.some(({ fault, atMs }) => {
+    return this.begun.some(({ fault, atMs }) => {
       const durationMs = 'forMs' in fault ? fault.forMs : 'downMs' in fault ? fault.downMs : 0;
       return !/^(clock|client)-/.test(fault.kind) && atMs <= untilMs && fromMs <= atMs + durationMs;
     });
@@ -116,6 +118,7 @@ export class FaultInjector {
   /** Ends all faults, restoring links, disks, clocks and processes. */
   heal(): void {
     this.#healed = true;
+    this.healedMs = this.#world.scheduler.nowMicros / 1000;
     for (const id of [...this.#lasting.keys()].sort((a, b) => a - b)) this.#end(id);
     this.#network.heal();
     for (const process of this.#processes.values()) {

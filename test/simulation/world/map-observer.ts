@@ -25,6 +25,7 @@ import { partitionOf, tokenOf } from '../../../src/core/layout/token.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';
 import { put } from '../../../src/storage/stores/identity-format.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';
+import type { PlacementPeriod } from '../../checkers/healthy-majority.ts';
 import type { KeyPlacement, Violation } from '../../checkers/history.ts';
 import { byRegion } from '../../checkers/regional-quorums.ts';
 import { type MachinesPlan, machineOf, type RegionsPlan } from '../plan/seed-plan.ts';
@@ -168,6 +169,18 @@ export class MapObserver {
       else placements[placements.length - 1] = { ...last, untilMs: Math.max(last.untilMs, untilMs) };
     }
     return placements;
+  }
+
+  /** Returns the bucket's distinct replica sets in each placement so far. */
+  replicaSetsOf(bucket: string): readonly PlacementPeriod[] {
+    const { partitions } = this.#deps;
+    return this.#periods.map(({ owned, fromMs, untilMs }) => {
+      const placement = placementOf(owned, bucket, partitions);
+      const sets = Array.from({ length: partitions }, (_, at) =>
+        placement.replicas(partitionId(at)).toSorted(),
+      );
+      return { replicaSets: [...new Map(sets.map((set) => [set.join(), set])).values()], fromMs, untilMs };
+    });
   }
 
   /** Returns the replica sets that must each meet a request's level, or `undefined` if the request used an outdated map. */

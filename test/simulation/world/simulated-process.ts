@@ -95,6 +95,10 @@ export class SimulatedProcess {
   readonly clock: SimulatedClock;
   /** The errors that ended a process or kept it from starting, oldest first. */
   readonly failures: Error[] = [];
+  /** The periods in which no process was serving, or the process was shutting down. */
+  readonly downtimes: { readonly fromMs: number; untilMs: number }[] = [
+    { fromMs: 0, untilMs: Number.POSITIVE_INFINITY },
+  ];
   restarts = 0;
   /** When the current process started. */
   startedMs = 0;
@@ -226,6 +230,8 @@ export class SimulatedProcess {
         (node) => {
           life.node = node;
           this.#notify('serves');
+          for (const period of this.downtimes)
+            period.untilMs = Math.min(period.untilMs, world.scheduler.nowMicros / 1_000);
           this.#deps.onServing?.(this.id, this.mapVersion);
           void node.removed?.then(() => {
             this.#notify('was removed');
@@ -376,6 +382,7 @@ export class SimulatedProcess {
     const { scheduler } = this.#deps.world;
     const { drainMs } = node.config.timeouts;
     this.#notify('stops');
+    this.#goDown();
     const end = (): void => this.#exit(life, 'process');
     scheduler.at(scheduler.nowMicros + drainMs * 1000 + closeGraceMicros, life.owner, eventKind.process, end);
     node.stop({ deadlineMs: drainMs }).then(end, end);
@@ -385,6 +392,7 @@ export class SimulatedProcess {
     if (this.#life !== life) return;
     if (life.node !== undefined) this.#deps.onServed?.(this.id, this.mapVersion);
     this.#keepCounts(life);
+    this.#goDown();
     this.#life = undefined;
     life.owner.state = 'halted';
     this.disk.crash(how === 'power');
@@ -393,6 +401,12 @@ export class SimulatedProcess {
     life.port = undefined;
     life.node = undefined;
     this.#startLater();
+  }
+
+  #goDown(): void {
+    const untilMs = Number.POSITIVE_INFINITY;
+    if (this.downtimes.at(-1)?.untilMs !== untilMs)
+      this.downtimes.push({ fromMs: this.#deps.world.scheduler.nowMicros / 1_000, untilMs });
   }
 
   #keepCounts({ node }: Life): void {

@@ -1,0 +1,21 @@
+/**
+ * Checks that each outage scenario gives the liveness checker something to check.
+ *
+ * @module-tag slow
+ */
+
+import { expect, test } from 'vitest';
+import { planOf } from './plan/generate-plan.ts';
+import { outageStoryOf } from './plan/watch-outages.ts';
+import { runSeed } from './simulation.ts';
+
+test.for([21, 25, 29, 33, 37].map((seed) => ({ seed, story: outageStoryOf(seed) })))(
+  'watches meet their deadlines in the scenario $story',
+  async ({ seed, story }) => {
+    const { violations, crash, counts } = await runSeed(planOf(seed, 'watches'));
+    expect({ violations, crash }).toEqual({ violations: [], crash: undefined });
+    const hasOutage = story !== 'new-buckets';
+    expect(counts.watches?.[hasOutage ? 'degradedChanges' : 'changes']).toBeGreaterThanOrEqual(30);
+    expect(counts.watches?.[hasOutage ? 'degradedSyncs' : 'syncs']).toBeGreaterThanOrEqual(3);
+  },
+);
