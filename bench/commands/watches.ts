@@ -20,7 +20,9 @@ import { fill } from './load.ts';
 import { compareServices, registry } from './services.ts';
 import { measureWatchStart } from './watch-start.ts';
 
-export const watchRowNames = ['memory', 'puts', 'services', 'kill', 'stalled', 'start'] as const;
+export const watchRowNames = ['memory', 'puts', 'services', 'kill', 'cut', 'stalled', 'start'] as const;
+import { cutOffNode } from './watch-cut.ts';
+
 type RowName = (typeof watchRowNames)[number];
 
 export interface WatchesOptions {
@@ -88,6 +90,7 @@ export async function runWatches(session: Session, options: WatchesOptions): Pro
   for (const row of options.rows)
     await card.measure(row, async () => {
       if (row === 'start') return await measureWatchStart(session, card, options.quick === true);
+      if (row === 'cut') return card.add(...(await cutOffNode(session, command, settingsOf(row))));
       if (row === 'services')
         return card.add(
           ...(await compareServices(session, { ...options, command, settings: settingsOf(row) })),

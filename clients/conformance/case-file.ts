@@ -88,6 +88,8 @@ export interface ScriptStep {
   readonly cluster?: string | undefined;
   /** Makes the node serve watches, scans and pipelines that go silent. See frozen-streams.ts. */
   readonly freezes?: true | undefined;
+  /** Makes the node serve watches. A call uses one reply when it starts, and a new watch uses another after `synced`. */
+  readonly interrupts?: true | undefined;
   /** Makes the node report that the first of `members` leads. If it was `rolled-back` since, it rejects transactions in a stream. */
   readonly leads?: 'current' | 'rolled-back' | undefined;
   /** Makes the node advertise these members as the replicas of every key. Each has an endpoint's address and a node's identity. */
@@ -276,6 +278,7 @@ const step: z.ZodType<Step> = z.union([
     leads: z.enum(['current', 'rolled-back']).optional(),
     cluster: z.string().optional(),
     freezes: z.literal(true).optional(),
+    interrupts: z.literal(true).optional(),
     members: z
       .array(z.strictObject({ at: z.string(), identity: z.union([nodeName, z.literal('foreign')]) }))
       .optional(),

@@ -31,7 +31,7 @@ import {
   WriteOptions,
   WriteOutcome,
 } from '../../src/gen/kindred/v1/types.ts';
-import { WatchServiceDefinition } from '../../src/gen/kindred/v1/watch.ts';
+import { type WatchRequest, WatchServiceDefinition } from '../../src/gen/kindred/v1/watch.ts';
 import { clusterHeader } from '../../src/grpc-server/incoming-call.ts';
 import { durationOfMs } from '../../src/grpc-server/protobuf-time.ts';
 import { reject, ScriptedServer } from '../../test/support/grpc/scripted-server.ts';
@@ -72,6 +72,7 @@ interface Features {
   readonly clockOffsetMicros?: number | undefined;
   readonly cluster?: string | undefined;
   readonly freezes?: boolean | undefined;
+  readonly interrupts?: boolean | undefined;
   readonly leads?: 'current' | 'rolled-back' | undefined;
   readonly members?: readonly PlacementNode[] | undefined;
 }
@@ -92,7 +93,7 @@ interface Received {
   readonly afterMs: number;
 }
 
-type Request = GetRequest | PutRequest | TransactRequest | GetBucketRequest;
+type Request = GetRequest | PutRequest | TransactRequest | GetBucketRequest | WatchRequest;
 
 const context = Buffer.from('made by the scripted node');
 const unknownField = 1_000;
@@ -165,7 +166,10 @@ export class ScriptedNode {
     startDelete: this.#handler('StartDelete', () => ({
       operation: { state: LongRunning_State.STATE_DONE, counters: { keys_deleted: 2, keys_skipped: 1 } },
     })),
-    watch: this.#stream(frozenWatch),
+    watch: (request: WatchRequest, call: CallContext) =>
+      this.#features.interrupts
+        ? this.#interruptedWatch(request, call)
+        : this.#stream(frozenWatch)(request, call),
     scan: this.#stream((request: ScanRequest, call) => {
       this.#nextReply(call);
       return frozenScan(request, call);
@@ -246,6 +250,15 @@ export class ScriptedNode {
         ? serve(input, call)
         : reject(call, Code.UNIMPLEMENTED, 'unknown method', undefined);
     };
+  }
+
+  async *#interruptedWatch(request: WatchRequest, call: CallContext): AsyncGenerator<object> {
+    this.#record('Watch', request, call);
+    this.#nextReply(call);
+    for await (const message of frozenWatch(request, call)) {
+      yield message;
+      if (request.resumeToken.length === 0) this.#nextReply(call);
+    }
   }
 
   async *#transactions(requests: AsyncIterable<PipelineRequest>, call: CallContext): AsyncGenerator<object> {

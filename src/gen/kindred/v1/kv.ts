@@ -6334,7 +6334,8 @@ export const KeyValueServiceDefinition = {
     },
     /**
      * Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
-     * count toward a quota. If it fails, repeat the put within a second to keep your place.
+     * count toward a quota. If it fails, repeat the put within a second to keep your place. It fails with
+     * `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the lock's replicas for a few seconds.
      * Releases before 0.7.0 don't have this method.
      */
     waitForLock: {
@@ -6421,7 +6422,8 @@ export interface KeyValueServiceImplementation<CallContextExt = {}> {
   ): Promise<DeepPartial<TransactGetResponse>>;
   /**
    * Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
-   * count toward a quota. If it fails, repeat the put within a second to keep your place.
+   * count toward a quota. If it fails, repeat the put within a second to keep your place. It fails with
+   * `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the lock's replicas for a few seconds.
    * Releases before 0.7.0 don't have this method.
    */
   waitForLock(
@@ -6500,7 +6502,8 @@ export interface KeyValueServiceClient<CallOptionsExt = {}> {
   ): Promise<TransactGetResponse>;
   /**
    * Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
-   * count toward a quota. If it fails, repeat the put within a second to keep your place.
+   * count toward a quota. If it fails, repeat the put within a second to keep your place. It fails with
+   * `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the lock's replicas for a few seconds.
    * Releases before 0.7.0 don't have this method.
    */
   waitForLock(

@@ -2579,7 +2579,8 @@ export const TopologyServiceDefinition = {
     /**
      * Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
      * change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
-     * ends with `UNAVAILABLE`.
+     * ends with `UNAVAILABLE`. A node that has reached less than half of the members in its region for a few seconds
+     * still sends the list, but ends each stream with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) after five seconds.
      */
     watchTopology: {
       name: "WatchTopology",
@@ -2622,7 +2623,8 @@ export interface TopologyServiceImplementation<CallContextExt = {}> {
   /**
    * Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
    * change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
-   * ends with `UNAVAILABLE`.
+   * ends with `UNAVAILABLE`. A node that has reached less than half of the members in its region for a few seconds
+   * still sends the list, but ends each stream with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) after five seconds.
    */
   watchTopology(
     request: WatchTopologyRequest,
@@ -2649,7 +2651,8 @@ export interface TopologyServiceClient<CallOptionsExt = {}> {
   /**
    * Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
    * change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
-   * ends with `UNAVAILABLE`.
+   * ends with `UNAVAILABLE`. A node that has reached less than half of the members in its region for a few seconds
+   * still sends the list, but ends each stream with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) after five seconds.
    */
   watchTopology(
     request: DeepPartial<WatchTopologyRequest>,

@@ -46,8 +46,9 @@ export interface WatchRequest {
   omitData: boolean;
   /**
    * The consistency level of the reads that `WatchResponse.synced` refers to: `QUORUM`, `LOCAL_QUORUM` or
-   * `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
-   * only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
+   * `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. In a cluster with
+   * regions, a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable. See `Watch` for what happens
+   * when the node lacks the quorum.
    * Default: `Bucket.default_read`.
    */
   consistency?:
@@ -612,6 +613,9 @@ export const WatchServiceDefinition = {
      * Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
      * key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
      * `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
+     * The stream also ends with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the replicas of
+     * any watched key for a few seconds. The node then rejects new watches of those keys. If it can still meet a watch's
+     * own level, such as `ONE`, it serves the watch for five seconds at a time instead.
      */
     watch: {
       name: "Watch",
@@ -629,6 +633,9 @@ export interface WatchServiceImplementation<CallContextExt = {}> {
    * Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
    * key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
    * `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
+   * The stream also ends with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the replicas of
+   * any watched key for a few seconds. The node then rejects new watches of those keys. If it can still meet a watch's
+   * own level, such as `ONE`, it serves the watch for five seconds at a time instead.
    */
   watch(
     request: WatchRequest,
@@ -641,6 +648,9 @@ export interface WatchServiceClient<CallOptionsExt = {}> {
    * Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
    * key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
    * `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
+   * The stream also ends with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the replicas of
+   * any watched key for a few seconds. The node then rejects new watches of those keys. If it can still meet a watch's
+   * own level, such as `ONE`, it serves the watch for five seconds at a time instead.
    */
   watch(request: DeepPartial<WatchRequest>, options?: CallOptions & CallOptionsExt): AsyncIterable<WatchResponse>;
 }

@@ -83,7 +83,8 @@ type KeyValueServiceClient interface {
 	// Reads several keys of one linearizable bucket as they were at a single instant.
 	TransactGet(ctx context.Context, in *TransactGetRequest, opts ...grpc.CallOption) (*TransactGetResponse, error)
 	// Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
-	// count toward a quota. If it fails, repeat the put within a second to keep your place.
+	// count toward a quota. If it fails, repeat the put within a second to keep your place. It fails with
+	// `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the lock's replicas for a few seconds.
 	// Releases before 0.7.0 don't have this method.
 	WaitForLock(ctx context.Context, in *WaitForLockRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WaitForLockResponse], error)
 }
@@ -312,7 +313,8 @@ type KeyValueServiceServer interface {
 	// Reads several keys of one linearizable bucket as they were at a single instant.
 	TransactGet(context.Context, *TransactGetRequest) (*TransactGetResponse, error)
 	// Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
-	// count toward a quota. If it fails, repeat the put within a second to keep your place.
+	// count toward a quota. If it fails, repeat the put within a second to keep your place. It fails with
+	// `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the lock's replicas for a few seconds.
 	// Releases before 0.7.0 don't have this method.
 	WaitForLock(*WaitForLockRequest, grpc.ServerStreamingServer[WaitForLockResponse]) error
 	mustEmbedUnimplementedKeyValueServiceServer()

@@ -37,7 +37,8 @@ type TopologyServiceClient interface {
 	GetTopology(ctx context.Context, in *GetTopologyRequest, opts ...grpc.CallOption) (*GetTopologyResponse, error)
 	// Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
 	// change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
-	// ends with `UNAVAILABLE`.
+	// ends with `UNAVAILABLE`. A node that has reached less than half of the members in its region for a few seconds
+	// still sends the list, but ends each stream with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) after five seconds.
 	WatchTopology(ctx context.Context, in *WatchTopologyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchTopologyResponse], error)
 	// Returns the nodes that store a key. The key doesn't have to exist.
 	Locate(ctx context.Context, in *LocateRequest, opts ...grpc.CallOption) (*LocateResponse, error)
@@ -113,7 +114,8 @@ type TopologyServiceServer interface {
 	GetTopology(context.Context, *GetTopologyRequest) (*GetTopologyResponse, error)
 	// Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
 	// change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
-	// ends with `UNAVAILABLE`.
+	// ends with `UNAVAILABLE`. A node that has reached less than half of the members in its region for a few seconds
+	// still sends the list, but ends each stream with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) after five seconds.
 	WatchTopology(*WatchTopologyRequest, grpc.ServerStreamingServer[WatchTopologyResponse]) error
 	// Returns the nodes that store a key. The key doesn't have to exist.
 	Locate(context.Context, *LocateRequest) (*LocateResponse, error)

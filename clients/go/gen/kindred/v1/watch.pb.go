@@ -44,8 +44,9 @@ type WatchRequest struct {
 	// Whether to omit `Value.data`. Default: false.
 	OmitData bool `protobuf:"varint,5,opt,name=omit_data,json=omitData,proto3" json:"omit_data,omitempty"`
 	// The consistency level of the reads that `WatchResponse.synced` refers to: `QUORUM`, `LOCAL_QUORUM` or
-	// `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
-	// only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
+	// `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. In a cluster with
+	// regions, a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable. See `Watch` for what happens
+	// when the node lacks the quorum.
 	// Default: `Bucket.default_read`.
 	Consistency *ConsistencyLevel `protobuf:"varint,6,opt,name=consistency,proto3,enum=kindred.v1.ConsistencyLevel,oneof" json:"consistency,omitempty"`
 	// Whether to send `STATE_ABSENT` as soon as a watched key or its lease expires. This option requires

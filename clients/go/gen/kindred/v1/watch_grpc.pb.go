@@ -33,6 +33,9 @@ type WatchServiceClient interface {
 	// Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
 	// key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
 	// `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
+	// The stream also ends with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the replicas of
+	// any watched key for a few seconds. The node then rejects new watches of those keys. If it can still meet a watch's
+	// own level, such as `ONE`, it serves the watch for five seconds at a time instead.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
 }
 
@@ -72,6 +75,9 @@ type WatchServiceServer interface {
 	// Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
 	// key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
 	// `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
+	// The stream also ends with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the replicas of
+	// any watched key for a few seconds. The node then rejects new watches of those keys. If it can still meet a watch's
+	// own level, such as `ONE`, it serves the watch for five seconds at a time instead.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
 	mustEmbedUnimplementedWatchServiceServer()
 }

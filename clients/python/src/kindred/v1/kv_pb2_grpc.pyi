@@ -84,7 +84,8 @@ class KeyValueServiceStub:
     """Reads several keys of one linearizable bucket as they were at a single instant."""
     WaitForLock: _grpc.UnaryStreamMultiCallable[_kv_pb2.WaitForLockRequest, _kv_pb2.WaitForLockResponse]
     """Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
-    count toward a quota. If it fails, repeat the put within a second to keep your place.
+    count toward a quota. If it fails, repeat the put within a second to keep your place. It fails with
+    `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the lock's replicas for a few seconds.
     Releases before 0.7.0 don't have this method.
     """
 
@@ -144,7 +145,8 @@ class KeyValueServiceAsyncStub(KeyValueServiceStub):
     """Reads several keys of one linearizable bucket as they were at a single instant."""
     WaitForLock: _aio.UnaryStreamMultiCallable[_kv_pb2.WaitForLockRequest, _kv_pb2.WaitForLockResponse]  # type: ignore[assignment]
     """Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
-    count toward a quota. If it fails, repeat the put within a second to keep your place.
+    count toward a quota. If it fails, repeat the put within a second to keep your place. It fails with
+    `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the lock's replicas for a few seconds.
     Releases before 0.7.0 don't have this method.
     """
 
@@ -266,7 +268,8 @@ class KeyValueServiceServicer:
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_kv_pb2.WaitForLockResponse], _abc.AsyncIterator[_kv_pb2.WaitForLockResponse]]:
         """Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
-        count toward a quota. If it fails, repeat the put within a second to keep your place.
+        count toward a quota. If it fails, repeat the put within a second to keep your place. It fails with
+        `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the lock's replicas for a few seconds.
         Releases before 0.7.0 don't have this method.
         """
 

@@ -71,7 +71,8 @@ class TopologyServiceServicer(object):
     def WatchTopology(self, request, context):
         """Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
         change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
-        ends with `UNAVAILABLE`.
+        ends with `UNAVAILABLE`. A node that has reached less than half of the members in its region for a few seconds
+        still sends the list, but ends each stream with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) after five seconds.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -38,7 +38,8 @@ class TopologyServiceStub:
     WatchTopology: _grpc.UnaryStreamMultiCallable[_topology_pb2.WatchTopologyRequest, _topology_pb2.WatchTopologyResponse]
     """Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
     change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
-    ends with `UNAVAILABLE`.
+    ends with `UNAVAILABLE`. A node that has reached less than half of the members in its region for a few seconds
+    still sends the list, but ends each stream with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) after five seconds.
     """
     Locate: _grpc.UnaryUnaryMultiCallable[_topology_pb2.LocateRequest, _topology_pb2.LocateResponse]
     """Returns the nodes that store a key. The key doesn't have to exist."""
@@ -57,7 +58,8 @@ class TopologyServiceAsyncStub(TopologyServiceStub):
     WatchTopology: _aio.UnaryStreamMultiCallable[_topology_pb2.WatchTopologyRequest, _topology_pb2.WatchTopologyResponse]  # type: ignore[assignment]
     """Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
     change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
-    ends with `UNAVAILABLE`.
+    ends with `UNAVAILABLE`. A node that has reached less than half of the members in its region for a few seconds
+    still sends the list, but ends each stream with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) after five seconds.
     """
     Locate: _aio.UnaryUnaryMultiCallable[_topology_pb2.LocateRequest, _topology_pb2.LocateResponse]  # type: ignore[assignment]
     """Returns the nodes that store a key. The key doesn't have to exist."""
@@ -83,7 +85,8 @@ class TopologyServiceServicer:
     ) -> _typing.Union[_abc.Iterator[_topology_pb2.WatchTopologyResponse], _abc.AsyncIterator[_topology_pb2.WatchTopologyResponse]]:
         """Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
         change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
-        ends with `UNAVAILABLE`.
+        ends with `UNAVAILABLE`. A node that has reached less than half of the members in its region for a few seconds
+        still sends the list, but ends each stream with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) after five seconds.
         """
 
     def Locate(

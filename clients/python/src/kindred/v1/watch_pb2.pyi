@@ -47,8 +47,9 @@ class WatchRequest(_message.Message):
     """Whether to omit `Value.data`. Default: false."""
     consistency: _types_pb2.ConsistencyLevel.ValueType
     """The consistency level of the reads that `WatchResponse.synced` refers to: `QUORUM`, `LOCAL_QUORUM` or
-    `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
-    only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
+    `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. In a cluster with
+    regions, a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable. See `Watch` for what happens
+    when the node lacks the quorum.
     Default: `Bucket.default_read`.
     """
     report_expiry: _builtins.bool

@@ -50,6 +50,9 @@ class WatchServiceServicer(object):
         """Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
         key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
         `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
+        The stream also ends with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the replicas of
+        any watched key for a few seconds. The node then rejects new watches of those keys. If it can still meet a watch's
+        own level, such as `ONE`, it serves the watch for five seconds at a time instead.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -37,6 +37,9 @@ class WatchServiceStub:
     """Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
     key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
     `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
+    The stream also ends with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the replicas of
+    any watched key for a few seconds. The node then rejects new watches of those keys. If it can still meet a watch's
+    own level, such as `ONE`, it serves the watch for five seconds at a time instead.
     """
 
 @_typing.type_check_only
@@ -48,6 +51,9 @@ class WatchServiceAsyncStub(WatchServiceStub):
     """Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
     key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
     `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
+    The stream also ends with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the replicas of
+    any watched key for a few seconds. The node then rejects new watches of those keys. If it can still meet a watch's
+    own level, such as `ONE`, it serves the watch for five seconds at a time instead.
     """
 
 class WatchServiceServicer:
@@ -61,6 +67,9 @@ class WatchServiceServicer:
         """Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
         key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
         `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
+        The stream also ends with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the replicas of
+        any watched key for a few seconds. The node then rejects new watches of those keys. If it can still meet a watch's
+        own level, such as `ONE`, it serves the watch for five seconds at a time instead.
         """
 
 def add_WatchServiceServicer_to_server(servicer: WatchServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -3000,8 +3000,9 @@ pub struct WatchRequest {
     #[prost(bool, tag="5")]
     pub omit_data: bool,
     /// The consistency level of the reads that `WatchResponse.synced` refers to: `QUORUM`, `LOCAL_QUORUM` or
-    /// `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
-    /// only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
+    /// `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. In a cluster with
+    /// regions, a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable. See `Watch` for what happens
+    /// when the node lacks the quorum.
     /// Default: `Bucket.default_read`.
     #[prost(enumeration="ConsistencyLevel", optional, tag="6")]
     pub consistency: ::core::option::Option<i32>,

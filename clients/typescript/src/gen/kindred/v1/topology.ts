@@ -2574,7 +2574,8 @@ export const TopologyServiceDefinition = {
     /**
      * Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
      * change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
-     * ends with `UNAVAILABLE`.
+     * ends with `UNAVAILABLE`. A node that has reached less than half of the members in its region for a few seconds
+     * still sends the list, but ends each stream with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) after five seconds.
      */
     watchTopology: {
       name: "WatchTopology",
@@ -2617,7 +2618,8 @@ export interface TopologyServiceImplementation<CallContextExt = {}> {
   /**
    * Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
    * change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
-   * ends with `UNAVAILABLE`.
+   * ends with `UNAVAILABLE`. A node that has reached less than half of the members in its region for a few seconds
+   * still sends the list, but ends each stream with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) after five seconds.
    */
   watchTopology(
     request: WatchTopologyRequest,
@@ -2644,7 +2646,8 @@ export interface TopologyServiceClient<CallOptionsExt = {}> {
   /**
    * Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
    * change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
-   * ends with `UNAVAILABLE`.
+   * ends with `UNAVAILABLE`. A node that has reached less than half of the members in its region for a few seconds
+   * still sends the list, but ends each stream with `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) after five seconds.
    */
   watchTopology(
     request: DeepPartial<WatchTopologyRequest>,
