@@ -1,8 +1,10 @@
 /** The `cut` row of `bench watches`: one node silently loses its peers, while clients can still reach it. */
 
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { TcpProxy } from '../../src/dev/wan.ts';
 import { WanLink } from '../../src/dev/wan-link.ts';
+import type { RealNode } from '../../test/support/clusters/real-node.ts';
 import { settled } from '../../test/support/clusters/settled.ts';
 import type { CommandLine } from '../real-clients/install.ts';
 import { WatchProgram } from '../real-clients/watch-program.ts';
@@ -38,14 +40,17 @@ export async function cutOffNode(
     const opened = await watchers.run({ ...registry, count: 3_000 });
     const before = await watchers.run({ step: 'reach', seconds: 60 });
     link.cut();
-    const after = await watchers.run({ step: 'reach', seconds: 60 });
+    const [after, emptySeconds] = await Promise.all([
+      watchers.run({ step: 'reach', seconds: 60 }),
+      secondsUntilEmpty(cluster.nodes?.[0] as RealNode),
+    ]);
     const runs = [opened, before, after];
     return [
       atMost(
         'one node cut off: seconds until all 3,000 watches have the next change',
         after.behind === 0 ? after.seconds : Number.NaN,
         10,
-        `${after.behind} behind, ${after.gaps} gaps`,
+        `${after.behind} behind, ${after.gaps} gaps; the node had ended its watches after ${emptySeconds.toFixed(1)} s`,
       ),
       atMost(
         'one node cut off: failed watches',
@@ -59,4 +64,14 @@ export async function cutOffNode(
     await session.stop(name);
     await Promise.all(proxies.map((each) => each.close()));
   }
+}
+
+/** Returns how long the node keeps its watches, or NaN if it keeps them for a minute. */
+async function secondsUntilEmpty(node: RealNode): Promise<number> {
+  const fromMs = performance.now();
+  for (let seconds = 0; seconds < 60; seconds = (performance.now() - fromMs) / 1_000) {
+    if ((await node.metrics()).sum('kindred_watches') === 0) return seconds;
+    await sleep(250);
+  }
+  return Number.NaN;
 }
