@@ -6,6 +6,7 @@ import { TcpProxy } from '../../src/dev/wan.ts';
 import { WanLink } from '../../src/dev/wan-link.ts';
 import type { RealNode } from '../../test/support/clusters/real-node.ts';
 import { settled } from '../../test/support/clusters/settled.ts';
+import { totalCpuMicros } from '../profiling/server-usage.ts';
 import type { CommandLine } from '../real-clients/install.ts';
 import { WatchProgram } from '../real-clients/watch-program.ts';
 import { atMost, type Result } from '../report/results.ts';
@@ -39,18 +40,20 @@ export async function cutOffNode(
     // The clients spread their watches over the three nodes.
     const opened = await watchers.run({ ...registry, count: 3_000 });
     const before = await watchers.run({ step: 'reach', seconds: 60 });
+    const cpuBefore = totalCpuMicros(cluster);
     link.cut();
     const [after, emptySeconds] = await Promise.all([
       watchers.run({ step: 'reach', seconds: 60 }),
       secondsUntilEmpty(cluster.nodes?.[0] as RealNode),
     ]);
+    const cpuSeconds = (totalCpuMicros(cluster) - cpuBefore) / 1e6;
     const runs = [opened, before, after];
     return [
       atMost(
         'one node cut off: seconds until all 3,000 watches have the next change',
         after.behind === 0 ? after.seconds : Number.NaN,
         10,
-        `${after.behind} behind, ${after.gaps} gaps; the node had ended its watches after ${emptySeconds.toFixed(1)} s`,
+        `${after.behind} behind, ${after.gaps} gaps; the node had ended its watches after ${emptySeconds.toFixed(1)} s; ${cpuSeconds.toFixed(1)} s of CPU time`,
       ),
       atMost(
         'one node cut off: failed watches',

@@ -21,6 +21,7 @@ import { compareServices, registry } from './services.ts';
 import { measureWatchStart } from './watch-start.ts';
 
 export const watchRowNames = ['memory', 'puts', 'services', 'kill', 'cut', 'stalled', 'start'] as const;
+
 import { cutOffNode } from './watch-cut.ts';
 
 type RowName = (typeof watchRowNames)[number];
