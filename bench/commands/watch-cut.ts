@@ -39,6 +39,8 @@ export async function cutOffNode(
     using watchers = new WatchProgram(command, 'kindred', cluster.endpoints);
     // The clients spread their watches over the three nodes.
     const opened = await watchers.run({ ...registry, count: 3_000 });
+    if (opened.failures > 0)
+      throw new Error(`${opened.failures} watches failed before the cut: ${opened.firstError}`);
     const before = await watchers.run({ step: 'reach', seconds: 60 });
     const cpuBefore = totalCpuMicros(cluster);
     link.cut();
@@ -47,7 +49,7 @@ export async function cutOffNode(
       secondsUntilEmpty(cluster.nodes?.[0] as RealNode),
     ]);
     const cpuSeconds = (totalCpuMicros(cluster) - cpuBefore) / 1e6;
-    const runs = [opened, before, after];
+    const runs = [before, after];
     return [
       atMost(
         'one node cut off: seconds until all 3,000 watches have the next change',
