@@ -1,10 +1,8 @@
 /** Turns the calls that a leader's generators yield into requests to the acceptors. */
 
-import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import { encodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Env } from '../env/env.ts';
-import { smallCallBytes } from '../peer-link/peer-calls.ts';
 import type { AskedAcceptor } from '../replica/core/acceptor-query.ts';
 import type { AcceptorsQueryOptions, AcceptorsQueryParts } from './acceptors-query.ts';
 import type { AcceptorsCall, Asking } from './core/key-agreement.ts';
@@ -37,12 +35,6 @@ export function withoutAcceptors<Result>(steps: Asking<Result>): Result {
     const step = steps.next(undefined);
     if (step.done === true) return step.value;
   }
-}
-
-/** A large value gains nothing from a batch. An expiring one would live too long, because it ages only once it is stored. */
-export function mayWait({ value, expiresAt, intent }: LinearizableRecord): boolean {
-  const bytes = (value?.length ?? 0) + (intent?.staged?.value?.length ?? 0);
-  return bytes <= smallCallBytes && (expiresAt ?? intent?.staged?.expiresAt) === undefined;
 }
 
 /** Returns a function that builds the request to send to each acceptor for the given call. */
