@@ -103,6 +103,11 @@ function resultsOf([own, ...others]: readonly [Measured, ...Measured[]]): Result
   };
   const medianOf = (figure: keyof Round) => (side: Measured) =>
     median(side.rounds.map((round) => round[figure]));
+  /** The target is a multiple of etcd's figure. Without etcd, `usual` replaces that figure. */
+  const timesEtcd = (what: string, figure: keyof Round, factor: number, usual: number): Result => {
+    const target = factor * (etcd === undefined ? usual : medianOf(figure)(etcd));
+    return compared(`${what} (at most ${factor} times etcd's)`, Number(target.toFixed(2)), medianOf(figure));
+  };
   const relative = (what: string, figure: keyof Round): Result[] => {
     if (earlier === undefined) return [];
     const { value, detail } = pairedRatioOf(figure, own.rounds, earlier.rounds);
@@ -110,8 +115,8 @@ function resultsOf([own, ...others]: readonly [Measured, ...Measured[]]): Result
   };
   return [
     compared('seconds until all have started', 60, (side) => median(side.startSeconds)),
-    compared('cores that the nodes use', 1, medianOf('cores')),
-    compared('p99 ms from the start of a put to its event', 200, medianOf('p99Ms')),
+    timesEtcd('cores that the nodes use', 'cores', 1.5, 0.21),
+    timesEtcd('p99 ms from the start of a put to its event', 'p99Ms', 3, 5),
     compared('peer calls per second', 1_400, medianOf('peerCalls')),
     compared('fsyncs per second', 250, medianOf('fsyncs')),
     compared('leases lost with two busy loops', earlier?.lostWhenBusy ?? 0, (side) => side.lostWhenBusy),
