@@ -1,9 +1,12 @@
 /** Integers below 2^53 are stored as eight big-endian bytes, so that byte order matches numeric order. */
 
+/** Reading the `buffer` of a small array moves the array off the heap, which is slow, so all conversions share one view. */
+const scratch = new Uint8Array(8);
+const scratchView = new DataView(scratch.buffer);
+
 export function number64(value: number): Uint8Array {
-  const bytes = new Uint8Array(8);
-  writeNumber64(new DataView(bytes.buffer), 0, value);
-  return bytes;
+  writeNumber64(scratchView, 0, value);
+  return new Uint8Array(scratch);
 }
 
 export function writeNumber64(view: DataView, at: number, value: number): void {
@@ -14,7 +17,7 @@ export function writeNumber64(view: DataView, at: number, value: number): void {
 /** Returns `undefined` if the input is not eight bytes long or the number is too large. */
 export function readNumber64(bytes: Uint8Array): number | undefined {
   if (bytes.length !== 8) return undefined;
-  const view = new DataView(bytes.buffer, bytes.byteOffset, 8);
-  const value = view.getUint32(0) * 0x1_0000_0000 + view.getUint32(4);
+  scratch.set(bytes);
+  const value = scratchView.getUint32(0) * 0x1_0000_0000 + scratchView.getUint32(4);
   return Number.isSafeInteger(value) ? value : undefined;
 }

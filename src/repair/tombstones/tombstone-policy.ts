@@ -4,7 +4,7 @@
  */
 
 import type { NodeContext } from '../../context/node-context.ts';
-import { equalBytes, mapKeyOf } from '../../core/bytes.ts';
+import { equalBytes } from '../../core/bytes.ts';
 import type { Actor, HybridClock } from '../../core/causality/clocks.ts';
 import { decodeRecord, decodeRecordClock } from '../../core/causality/record-codec.ts';
 import { deathOfEncoded } from '../../core/causality/record-death.ts';
@@ -23,6 +23,7 @@ import {
   mayGo,
 } from '../../core/linearizable/linearizable-record-codec.ts';
 import { crc32 } from '../../env/crc32.ts';
+import { nameOf } from '../../env/key-name.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import type { Collected, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
@@ -273,7 +274,7 @@ export class TombstonePolicy {
 
   #arrivedAtMs(partition: PartitionId, recordKey: Uint8Array, record: Uint8Array): number | undefined {
     return (
-      this.#arriving.get(mapKeyOf(recordKey))?.lastMs ??
+      this.#arriving.get(nameOf(recordKey))?.lastMs ??
       this.#deps.index.arrivedAtMs(partition, recordKey, digest64(record))
     );
   }
@@ -283,7 +284,7 @@ export class TombstonePolicy {
     const atMs = runningMs();
     this.#steady.observe(wallMicros(), atMs);
     if (this.#arriving.size >= this.#checkAt) this.#dropStored();
-    const name = mapKeyOf(recordKey);
+    const name = nameOf(recordKey);
     const arrivedAtMs = keptMs ?? atMs;
     // If the key has two pending writes, keep the earlier time. Otherwise an exchange could appear to cover a write that isn't on
     // disk yet.
@@ -334,7 +335,7 @@ export class TombstonePolicy {
     const { partition, recordKey } = place;
     const arrivedAtMs = this.#deps.index.arrivedAtMs(partition, recordKey, digest);
     // The index entry was lost, or the store was written by an older release. Treat the record as having just arrived.
-    if (arrivedAtMs === undefined && !this.#arriving.has(mapKeyOf(recordKey))) {
+    if (arrivedAtMs === undefined && !this.#arriving.has(nameOf(recordKey))) {
       this.#arrived(partition, recordKey.slice(), digest);
     }
     const compared = this.comparedOf(place);
