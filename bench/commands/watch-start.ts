@@ -136,10 +136,13 @@ async function measureBuckets(card: Scorecard, cluster: Cluster, client: Client)
       cpu: (totalCpuMicros(cluster) - cpuBefore) / 1e6,
     };
   };
-  const idle = await usage(async () => undefined);
+  let idle = await usage(async () => undefined);
   const measure = async (what: string, work: () => Promise<unknown>): Promise<void> => {
     const { seconds, cpu } = await usage(work);
-    const baseline = (idle.cpu * seconds) / idle.seconds;
+    // The idle load drifts, so it's measured on both sides.
+    const before = idle;
+    idle = await usage(async () => undefined);
+    const baseline = ((before.cpu + idle.cpu) * seconds) / (before.seconds + idle.seconds);
     const detail = `${cpu.toFixed(2)} s in ${whole(seconds)} s, minus ${baseline.toFixed(2)} s while idle`;
     card.add(atMost(`CPU seconds to ${what}`, Math.max(0, cpu - baseline), 0.3, detail));
   };
