@@ -21,9 +21,10 @@ const fullSize = { storedKeys: 1_000_000, missedWrites: 100_000, buckets: 100 };
 const quickDivisor = 50;
 const watched = { bucket: 'default', prefix: 'settings/', keys: 100 };
 const large = { target: 'kindred', bucket: 'large', valueBytes: storedValueBytes } as const;
+const smallBucket = 'small';
 /** This many writes reach nearly every partition, so that a crash loses nearly all saved Merkle trees. */
 const keysInAllPartitions = 20_000;
-/** A CPU measurement must include one periodic save of the Merkle trees and one round of anti-entropy. */
+/** A CPU measurement must include a periodic save of the Merkle trees, and the release of a deleted bucket's name. */
 const windowSecondsMin = 20;
 const waitSecondsMax = 120;
 const patient = { timeoutMs: waitSecondsMax * 1000 };
@@ -35,7 +36,7 @@ export async function measureWatchStart(session: Session, card: Scorecard, isQui
     startKindred({
       directory: join(session.directory, 'start'),
       engine: session.engine,
-      buckets: [{ name: large.bucket }],
+      buckets: [{ name: large.bucket }, { name: smallBucket }],
     }),
   );
   const nodes = cluster.nodes ?? [];
@@ -47,6 +48,7 @@ export async function measureWatchStart(session: Session, card: Scorecard, isQui
       await client.put(watched.bucket, `${watched.prefix}${key}`, 'value', patient);
     card.add(await slowestSync('on a healthy cluster', nodes));
 
+    await client.put(smallBucket, 'key', 'value', patient);
     await fill(cluster, { ...large, keys: storedKeys, acceptsAnyLevel: true });
     await untilQuiet(cluster);
     await measureBuckets(card, cluster, client);
@@ -153,11 +155,8 @@ async function measureBuckets(card: Scorecard, cluster: Cluster, client: Client)
   await measure('create a bucket with a new replication factor', () =>
     client.ensureBucket('pairs', { replication: 2 }, patient),
   );
-  await measure('delete a bucket', async () => {
-    await client.put('ordinary', 'key', 'value', patient);
-    await node.admin.deleteBucket({ name: 'ordinary' });
-    // Poll rarely, because each status request costs CPU time too.
-    do await sleep((windowSecondsMin - 1) * 1000);
-    while ((await node.clusterStatus()).droppedBuckets.length > 0);
-  });
+  await measure('delete a bucket', () => node.admin.deleteBucket({ name: smallBucket }));
+  // This is checked only now, because a status request costs CPU time too.
+  if ((await node.clusterStatus()).droppedBuckets.length > 0)
+    throw new Error('the deletion took longer than its measurement');
 }
