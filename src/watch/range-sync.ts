@@ -139,6 +139,14 @@ function coveringRange(ranges: SyncedRanges['ranges']): ComparedRange {
   return { ownerClass: first.share.ownerClass, partitions, range: { from, to } };
 }
 
+/** Asks again after a timeout, because a page request times out as soon as its peer seems stalled (membership/slow-nodes.ts). */
+function retried(read: ReadPages): ReadPages {
+  return async (request) => {
+    const response = await read(request);
+    return response.kind === 'failed' && response.reason === 'timed-out' ? await read(request) : response;
+  };
+}
+
 async function syncWithPeer(
   { self, log, processOf, pagesOf, repair }: RangeSyncDependencies,
   node: NodeId,
@@ -152,7 +160,7 @@ async function syncWithPeer(
   let hasLeftKeys = false;
   let hasScans = true;
   let cost = 0;
-  for await (const found of differingKeys(pagesOf(self), pagesOf(node), compared)) {
+  for await (const found of differingKeys(pagesOf(self), retried(pagesOf(node)), compared)) {
     if (found.kind === 'failed') {
       if (found.isUnsupported !== true) return 'failed';
       hasScans = false;
