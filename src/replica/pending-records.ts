@@ -145,6 +145,11 @@ export class PendingRecords {
     return read.kind === 'absent' ? { kind: 'absent', stored: undefined } : corrupt;
   }
 
+  /** Returns the partitions that have pending changes, possibly with repetitions. */
+  pendingPartitions(): readonly PartitionId[] {
+    return [...[...this.#queued].map(({ place }) => place), ...this.#new].map(({ partition }) => partition);
+  }
+
   /** Yields the latest pending change of each key in a partition. */
   *changesIn(partition: PartitionId): Iterable<PendingChange> {
     this.#enterNew(partition);

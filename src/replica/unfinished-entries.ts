@@ -47,9 +47,11 @@ export class UnfinishedEntries {
     this.#layout = layout;
   }
 
-  /** Returns true if the partition's Merkle root may not reflect a committed transaction. */
-  affect(ownerClass: OwnerClass, partition: PartitionId): boolean {
-    return this.#within({ ownerClass, partitions: [partition] }).length > 0;
+  /** Returns the partitions whose Merkle roots may not reflect a committed transaction, possibly with repetitions. */
+  partitionsOf(ownerClass: OwnerClass): readonly PartitionId[] {
+    return this.#journal.all.flatMap(({ writes }) =>
+      writes.filter((write) => write.ownerClass === ownerClass).map(({ partition }) => partition),
+    );
   }
 
   /** Waits for the current entries. Returns `undefined` if there are none, and resolves with false if they stay unfinished. */

@@ -12,7 +12,7 @@ import { bucketScan } from './bucket-scan.ts';
 import { scanTokenForm } from './core/resume-token.ts';
 import { StreamTokens } from './core/stream-tokens.ts';
 import { type PageCalls, pageCalls } from './page-calls.ts';
-import { PartitionPages, storedTreeHash } from './partition-pages.ts';
+import { PartitionPages, storedRoots } from './partition-pages.ts';
 
 export interface ScanParts {
   readonly scans: ScanDependencies;
@@ -30,10 +30,8 @@ export function buildScans(
     env,
     blocks: (listed, range, expected) => store.records.blocksWithin(listed, range, expected),
     awaitJournal: (request) => node.unfinished.beforePage(request),
-    hashOf: (ownerClass, partition) =>
-      node.unfinished.affect(ownerClass, partition)
-        ? undefined
-        : storedTreeHash(node.replica, node.trees, ownerClass, partition),
+    rootsOf: (ownerClass) =>
+      storedRoots(node.replica.pending, node.unfinished.partitionsOf(ownerClass), node.trees, ownerClass),
     throttle,
     storeState: node.storeState,
   });

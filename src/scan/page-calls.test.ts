@@ -23,7 +23,7 @@ test('does not report a partition as empty if it is transferred while its reques
       await turn.promise;
       yield [];
     },
-    hashOf: () => undefined,
+    rootsOf: () => () => undefined,
     throttle: unthrottled,
   });
   const range = { from: Uint8Array.of(0), to: Uint8Array.of(255) };

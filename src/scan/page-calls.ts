@@ -68,6 +68,7 @@ export function pageCalls(pages: PartitionPages, layout: Pick<ClusterLayout, 'se
         withDependent: call.withDependent,
         recordsMax: Math.max(1, recordsMax),
         caller: call.caller,
+        partitionsPerHash: call.partitionsPerHash,
         readMax: {
           records: Math.min(pageReadMax.records, call.readRecordsMax || pageReadMax.records),
           bytes: Math.min(pageReadMax.bytes, call.readBytesMax || pageReadMax.bytes),
@@ -175,6 +176,7 @@ export class PeerPages implements PagesClient {
       recordsMax,
       reverse: range?.reverse === true,
       caller: wanted.caller,
+      partitionsPerHash: wanted.partitionsPerHash,
       readRecordsMax: wanted.readMax?.records,
       readBytesMax: wanted.readMax?.bytes,
     };

@@ -46,10 +46,10 @@ test('the hash matches the snapshot, despite concurrent writes', async () => {
       yield [{ at: 0, entries: [entry(1, Uint8Array.of(1))] }];
       writes++;
     },
-    hashOf: () => `after ${writes} writes`,
+    rootsOf: () => () => ({ high: 0, low: writes }),
     throttle: unthrottled,
   });
-  expect(await pages.read(request)).toMatchObject([{ records: [{ isLive: true }], hash: 'after 0 writes' }]);
+  expect(await pages.read(request)).toMatchObject([{ records: [{ isLive: true }], hash: '0.0' }]);
   expect(writes).toBe(1);
 });
 
@@ -68,7 +68,7 @@ test('a page reports how far it read, including tombstones, and lists corrupt re
     async *blocks() {
       yield [{ at: 0, entries: stored }];
     },
-    hashOf: () => undefined,
+    rootsOf: () => () => undefined,
     throttle: unthrottled,
   });
   const [page] = (await pages.read(request)) as [PartitionPage];
@@ -92,13 +92,13 @@ test('a full response can end between two partitions or within one', async () =>
       for (const [at, keys] of held.entries())
         for (const key of keys) yield [{ at, entries: [entry(key, Uint8Array.of(1))] }];
     },
-    hashOf: (_ownerClass, partition) => `tree ${partition}`,
+    rootsOf: () => (partition) => ({ high: 0, low: partition }),
     throttle: unthrottled,
   });
   const read = async (recordsMax: number): Promise<unknown> => {
     const partitions = held.map((_, at) => partitionId(at));
     const response = await pages.read({ ...request, partitions, recordsMax });
-    expect(response.map(({ hash }) => hash)).toEqual(response.map((_, at) => `tree ${at}`));
+    expect(response.map(({ hash }) => hash)).toEqual(response.map((_, at) => `0.${at}`));
     return response.map(({ records, through }) => [...records.map(({ key }) => key[0]), through?.[0]]);
   };
   expect(await read(1)).toEqual([[1, 1]]);
@@ -155,7 +155,7 @@ test('a caller waits only for its own throttled pages, and a request whose deadl
       begun++;
       yield [{ at: 0, entries: [entry(1, new Uint8Array(valueBytes))] }];
     },
-    hashOf: () => undefined,
+    rootsOf: () => () => undefined,
     throttle: { take: () => new Promise((resolve) => grants.push(resolve)) },
   });
   const { scanPartition } = pageCalls(pages, { serving: 1 });
@@ -180,4 +180,29 @@ test('a caller waits only for its own throttled pages, and a request whose deadl
   expect([begun, grants.length]).toEqual([14, 5]);
   for (const grant of grants) grant();
   expect(await responses[5]).toMatchObject({ $case: 'scannedPartition' });
+});
+
+test('the hash of a group differs if any of its roots does, and is missing if any root is', async () => {
+  const read = (roots: readonly (number | undefined)[]): Promise<readonly PartitionPage[]> =>
+    new PartitionPages({
+      awaitJournal: () => undefined,
+      storeState: { of: (_, partition) => (partition === 1 ? 'rebuilding' : 'complete') },
+      env: new FakeEnv(),
+      async *blocks() {},
+      rootsOf: () => (partition) => {
+        const low = roots[partition];
+        return low === undefined ? undefined : { high: 0, low };
+      },
+      throttle: unthrottled,
+    }).read({
+      ...request,
+      range: undefined,
+      partitions: roots.map((_, at) => partitionId(at)),
+      partitionsPerHash: 2,
+    });
+  const own = await read([1, 2, 3, 4, 5, 6, 7]);
+  const theirs = await read([1, 2, 4, 3, 5, undefined, 7]);
+  expect(own.map(({ hash }, at) => hash === theirs[at]?.hash)).toEqual([true, false, false, true]);
+  expect(theirs[2]?.hash).toBeUndefined();
+  expect(own.map(({ state }) => state)).toEqual(['rebuilding', undefined, undefined, undefined]);
 });

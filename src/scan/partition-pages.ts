@@ -8,7 +8,9 @@ import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { isDependentRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import { isStatusKey } from '../core/linearizable/status-key.ts';
+import type { TreeHash } from '../core/merkle-tree.ts';
 import {
+  isReliable,
   type PartitionState,
   type PartitionStates,
   type StatedResponse,
@@ -43,6 +45,8 @@ export interface PageRequest {
 /** A request for one or more partitions, in ascending order. */
 export interface PagesRequest extends Omit<PageRequest, 'partition'> {
   readonly partitions: readonly PartitionId[];
+  /** Without a range, asks for one page per this many partitions. See `ScanPartition.partitions_per_hash`. */
+  readonly partitionsPerHash?: number | undefined;
 }
 
 /** One record of a page. `digest` is empty unless it was requested. */
@@ -92,6 +96,9 @@ export interface PagesClient {
   read(request: PagesRequest, mapVersion: number): Promise<PagesResponse>;
 }
 
+/** Returns the partition's Merkle root, or `undefined` if the tree may not match the disk. */
+export type RootOf = (partition: PartitionId) => TreeHash | undefined;
+
 export interface PartitionPagesDependencies {
   readonly env: Pick<Env, 'clock' | 'rarePath'>;
   /** See `RecordStore.blocksWithin`. Reads a snapshot taken at the first `next()`. Rejects with EngineError. */
@@ -102,8 +109,8 @@ export interface PartitionPagesDependencies {
   ) => AsyncIterable<readonly StoredBlock[]>;
   /** See `UnfinishedEntries.beforePage`. */
   readonly awaitJournal: (request: PagesRequest) => Promise<boolean> | undefined;
-  /** Returns the partition's Merkle root, or `undefined` if the tree may not match the disk. */
-  readonly hashOf: (ownerClass: OwnerClass, partition: PartitionId) => string | undefined;
+  /** The result is valid only until the next write. */
+  readonly rootsOf: (ownerClass: OwnerClass) => RootOf;
   readonly throttle: Throttle;
   readonly storeState: Pick<PartitionStates, 'of'>;
 }
@@ -115,17 +122,17 @@ export const pageBytesMax: number = 256 * 1024;
 /** A response also ends once this much has been read from the disk, including tombstones that were skipped. */
 export const pageReadMax: ReadAmount = { records: 4_096, bytes: 4 * 2 ** 20 };
 
-/** Returns a partition's Merkle root, or `undefined` while the tree may not match the disk. */
-export function storedTreeHash(
-  replica: { changesIn(partition: PartitionId): Iterable<unknown> },
+/** Finds the partitions with pending writes once, because a request may ask for thousands of roots. */
+export function storedRoots(
+  replica: { pendingPartitions(): readonly PartitionId[] },
+  unfinished: readonly PartitionId[],
   trees: ReplicaTrees,
   ownerClass: OwnerClass,
-  partition: PartitionId,
-): string | undefined {
+): RootOf {
   // The trees include writes that are still queued for the disk, so the hash is unusable while any write is pending.
-  for (const _ of replica.changesIn(partition)) return undefined;
-  const hash = trees.treesOf(partition)?.[trees.ownerClasses.indexOf(ownerClass)]?.hash;
-  return hash && `${hash.high}.${hash.low}`;
+  const pending = new Set([...unfinished, ...replica.pendingPartitions()]);
+  const tree = trees.ownerClasses.indexOf(ownerClass);
+  return (partition) => (pending.has(partition) ? undefined : trees.treesOf(partition)?.[tree]?.hash);
 }
 
 /** The request waited too long in the queue, or for a journal entry. */
@@ -155,6 +162,8 @@ export class PartitionPages {
     request: PagesRequest,
     deadlineMs: number = Number.POSITIVE_INFINITY,
   ): Promise<readonly PartitionPage[]> {
+    const { range, partitionsPerHash = 0 } = request;
+    if (range === undefined && partitionsPerHash > 0) return this.#groupPages(request, partitionsPerHash);
     // Check before the read, because the rebuild may end during it.
     const states = request.partitions.map((each) => this.#deps.storeState.of(request.ownerClass, each));
     const pages = await this.#read(request, deadlineMs);
@@ -180,11 +189,38 @@ export class PartitionPages {
   }
 
   #hashes({ ownerClass, partitions }: PagesRequest): readonly (string | undefined)[] {
-    const { env, hashOf } = this.#deps;
-    // Fault injection point. This is safe because the scan compares the records if there is no hash.
-    return partitions.map((partition) =>
-      env.rarePath('scan-without-hash') ? undefined : hashOf(ownerClass, partition),
-    );
+    const { env, rootsOf } = this.#deps;
+    const rootOf = rootsOf(ownerClass);
+    return partitions.map((partition) => {
+      // Fault injection point. This is safe because the scan compares the records if there is no hash.
+      const root = env.rarePath('scan-without-hash') ? undefined : rootOf(partition);
+      return root && `${root.high}.${root.low}`;
+    });
+  }
+
+  /** A group has a hash only if all of its partitions do. It is reliable only if all of them are. */
+  #groupPages({ ownerClass, partitions }: PagesRequest, size: number): readonly PartitionPage[] {
+    const { rootsOf, storeState } = this.#deps;
+    const rootOf = rootsOf(ownerClass);
+    const roots = new DataView(new ArrayBuffer(8 * Math.min(size, partitions.length)));
+    const groups: PartitionPage[] = [];
+    for (let from = 0; from < partitions.length; from += size) {
+      const group = partitions.slice(from, from + size);
+      const isWhole = group.every((partition, at) => {
+        const root = rootOf(partition);
+        if (root === undefined) return false;
+        roots.setUint32(8 * at, root.high);
+        roots.setUint32(8 * at + 4, root.low);
+        return true;
+      });
+      const hash = isWhole
+        ? `/${digestName64(new Uint8Array(roots.buffer, 0, 8 * group.length))}`
+        : undefined;
+      const states = group.map((partition) => storeState.of(ownerClass, partition));
+      const state = states.find((each) => !isReliable(each)) ?? (states[0] as PartitionState);
+      groups.push(withState({ records: [], through: undefined, hash }, state));
+    }
+    return groups;
   }
 
   async #list(request: PagesRequest, range: RecordRange): Promise<PagesInProgress> {

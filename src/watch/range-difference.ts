@@ -48,6 +48,8 @@ const pageOptions = {
 } as const;
 /** After a full page, the next request names at least this many partitions. */
 const partitionsMin = 16;
+/** With this many partitions, the roots are first compared in groups. That spares replicas that are equal a page per partition. */
+const groupedMin = 16;
 
 /** Yields the differing keys, page by page. A failure ends the comparison. Rejects with EngineError. */
 export async function* differingKeys(
@@ -59,8 +61,9 @@ export async function* differingKeys(
   const readPairs = async (
     partitions: readonly PartitionId[],
     within: RecordRange | undefined,
+    partitionsPerHash?: number,
   ): Promise<readonly PagePair[] | FailedPage> => {
-    const request = { ...pageOptions, ownerClass, partitions, range: within };
+    const request = { ...pageOptions, ownerClass, partitions, range: within, partitionsPerHash };
     const [mine, theirs] = await Promise.all([own(request), peer(request)]);
     if (mine.kind === 'failed') return mine;
     if (theirs.kind === 'failed') return theirs;
@@ -70,8 +73,15 @@ export async function* differingKeys(
       .map((page, at) => [page, theirs.pages[at] as PartitionPage]);
   };
 
-  // Under load, most roots that differ do so only because a write is in flight. Compare them again for as long as that helps.
   let partitions = all;
+  if (all.length >= groupedMin) {
+    const size = Math.ceil(Math.sqrt(all.length));
+    const pairs = await readPairs(all, undefined, size);
+    if ('kind' in pairs) return yield pairs;
+    const isEqual = pairs.map(([{ hash }, theirs]) => hash !== undefined && hash === theirs.hash);
+    partitions = all.filter((_, at) => isEqual[Math.floor(at / size)] !== true);
+  }
+  // Under load, most roots that differ do so only because a write is in flight. Compare them again for as long as that helps.
   for (let before = Number.POSITIVE_INFINITY; partitions.length > 0 && 2 * partitions.length <= before; ) {
     before = partitions.length;
     const unequal: PartitionId[] = [];

@@ -135,7 +135,10 @@ function coveringRange(ranges: SyncedRanges['ranges']): ComparedRange {
     if (compareBytes(range.to, to) > 0) to = range.to;
   }
   const shares = [...new Set(ranges.map(({ share }) => share))];
-  const partitions = [...new Set(shares.flatMap((share) => share.partitions))].sort((a, b) => a - b);
+  const partitions =
+    shares.length === 1
+      ? first.share.partitions
+      : [...new Set(shares.flatMap((share) => share.partitions))].sort((a, b) => a - b);
   return { ownerClass: first.share.ownerClass, partitions, range: { from, to } };
 }
 

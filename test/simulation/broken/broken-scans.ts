@@ -22,7 +22,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [
       {
         file: 'src/scan/partition-pages.ts',
-        was: 'for (const _ of replica.changesIn(partition)) return undefined;',
+        was: ', ...replica.pendingPartitions()',
         becomes: '',
       },
     ],
