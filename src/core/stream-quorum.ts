@@ -18,6 +18,8 @@ import type { NodeId, PartitionId } from './identity.ts';
 
 /** A peer counts as lost once it has been unreachable for this long, so that a brief interruption moves no streams. */
 export const lostAfterMs = 3_000;
+/** A peer that is only suspect has already been silent for seconds. This much of that silence counts toward `lostAfterMs`. */
+export const countedSilenceMs = 1_500;
 /** The streams that lose their quorum together end over this period, so that they don't all resume at once. */
 export const spreadMs = 1_000;
 /** How long a node without a quorum serves a new stream whose own level it can meet. */

@@ -8,6 +8,7 @@ import { type Failure, OperationError } from '../core/failure.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import {
+  countedSilenceMs,
   isStranded,
   type LostQuorum,
   lostAfterMs,
@@ -112,8 +113,11 @@ export class StreamGuard {
     // In a large cluster, only gossip reports on most peers, and an isolated node gets none.
     const isIsolated = watched.size > 0 && ![...watched].some((node) => responds(node as NodeId));
     const sinceMs = new Map<NodeId, number>();
-    for (const { id } of layout.others)
-      if (isIsolated || !responds(id)) sinceMs.set(id, this.#unreachableSinceMs.get(id) ?? nowMs);
+    for (const { id } of layout.others) {
+      if (!isIsolated && responds(id)) continue;
+      const isSilent = peers.isUp(id) && !responds(id);
+      sinceMs.set(id, this.#unreachableSinceMs.get(id) ?? nowMs - (isSilent ? countedSilenceMs : 0));
+    }
     this.#unreachableSinceMs = sinceMs;
     this.#updateLost();
     this.#updateTimer();

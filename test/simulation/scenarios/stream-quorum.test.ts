@@ -41,7 +41,7 @@ test.each([
   const resumed = { ...request, resumeToken: first.token };
   expect(await endsAfterMs(cluster, new OpenWatch(cluster.node('n3'), resumed))).toBeLessThan(100);
   await new OpenWatch(cluster.node('n1'), resumed).reports({ k: 'new' });
-  expect(cluster.nowMs - cutMs).toBeLessThan(9_000);
+  expect(cluster.nowMs - cutMs).toBeLessThan(7_000);
 
   await cluster.heal();
   await new OpenWatch(cluster.node('n3'), resumed).reports({ k: 'new' });
