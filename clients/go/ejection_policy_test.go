@@ -16,7 +16,7 @@ func TestEjectionPolicy(t *testing.T) {
 		Ticks           []struct {
 			Times                                         int
 			Calls, Streams, Ejected, Unresponsive, Probes string
-			Successes, Down                               string
+			Successes, Down, Watches                      string
 			Busy                                          *string
 			RoundTripsMs                                  map[string]time.Duration
 		}
@@ -36,6 +36,7 @@ func TestEjectionPolicy(t *testing.T) {
 				now = now.Add(tickInterval)
 				for i, name := range c.Endpoints {
 					all[i].hasWaitingCall, all[i].hasStream = strings.ContainsRune(tick.Calls, name), strings.ContainsRune(tick.Streams, name)
+					all[i].hasWatch = strings.ContainsRune(tick.Watches, name)
 				}
 				judge(now, all)
 				due := dueForProbe(now, all, false)

@@ -154,7 +154,7 @@ func (m *monitor) tick() (again bool) {
 	}
 	all := make([]*endpointHealth, len(endpoints))
 	for i, e := range endpoints {
-		all[i], e.health.hasWaitingCall, e.health.hasStream = &e.health, false, false
+		all[i], e.health.hasWaitingCall, e.health.hasStream, e.health.hasWatch = &e.health, false, false, false
 		if e.received.Swap(0) >= progressBytesMin {
 			e.health.progressAt = now
 		}
@@ -162,7 +162,8 @@ func (m *monitor) tick() (again bool) {
 	judge(now, all)
 	for f := range m.flights {
 		h, waited := &f.endpoint.health, now.Sub(f.startedAt)
-		h.hasStream = h.hasStream || f.stream
+		h.hasStream = h.hasStream || f.stream && !f.watch
+		h.hasWatch = h.hasWatch || f.watch
 		h.hasWaitingCall = h.hasWaitingCall || !f.stream && waited >= lateMargin
 		if (h.down || h.unresponsive && !f.watch) && f.cancel != nil && waited >= f.window {
 			f.abandoned = true

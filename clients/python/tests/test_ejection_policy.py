@@ -20,6 +20,7 @@ def test_ejection_policy(case: Any) -> None:
         now = count / 10
         for name, health in named.items():
             health.has_waiting_call, health.has_stream = name in tick["calls"], name in tick["streams"]
+            health.has_watch = name in tick.get("watches", "")
         judge(now, [*named.values()])
         due = due_for_probe(now, [*named.values()], needs_other=False)
         for name, health in named.items():

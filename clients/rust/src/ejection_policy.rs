@@ -19,6 +19,8 @@ const DOWN_SILENCE: Duration = Duration::from_secs(3);
 const TICKS_TO_EJECT: u32 = 2;
 const TICKS_TO_READMIT: u32 = 8;
 const STREAM_PROBE_INTERVAL: Duration = Duration::from_millis(250);
+/// A watch waits out seconds of silence anyway, and every probe costs its node a wake-up.
+const WATCH_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// This limit keeps a client of a large, busy cluster from adding much to its load.
 const PROBES_PER_TICK_MAX: usize = 8;
 
@@ -27,6 +29,7 @@ const PROBES_PER_TICK_MAX: usize = 8;
 pub(crate) enum Load {
     #[default]
     None,
+    Watch,
     Stream,
     WaitingCall,
 }
@@ -166,10 +169,10 @@ pub(crate) fn due_for_probe(
         // An endpoint that stays down needs no comparison, so an outage adds no load to the others.
         let stays_down = one.is_ejected && is_silent && one.load == Load::None;
         needs_other |= is_suspect && !stays_down;
-        let is_stale = one
-            .sent_at
-            .is_none_or(|at| now - at >= STREAM_PROBE_INTERVAL);
-        is_suspect || (one.load == Load::Stream && is_stale)
+        let is_stale = |interval| one.sent_at.is_none_or(|at| now - at >= interval);
+        is_suspect
+            || (one.load == Load::Stream && is_stale(STREAM_PROBE_INTERVAL))
+            || (one.load == Load::Watch && is_stale(WATCH_PROBE_INTERVAL))
     });
     if needs_other {
         due.extend(others.into_iter().min_by_key(|&index| all[index].sent_at));

@@ -60,7 +60,6 @@ struct Watched {
     load: Load,
     started_at: Instant,
     window: Option<Duration>,
-    is_watch: bool,
     is_upload: bool,
     /// Dropping the sender cancels the flight.
     _alive: oneshot::Sender<()>,
@@ -83,7 +82,7 @@ impl Flight<'_> {
 
     /// Keeps the flight on its endpoint until that endpoint is down.
     pub(crate) fn mark_as_watch(&self) {
-        self.mark(|watched| watched.is_watch = true);
+        self.mark(|watched| watched.load = Load::Watch);
     }
 
     pub(crate) fn mark_as_upload(&self) {
@@ -163,7 +162,6 @@ impl Monitor {
                 load,
                 started_at: Instant::now(),
                 window,
-                is_watch: false,
                 is_upload: false,
                 _alive: sender,
             };
@@ -261,7 +259,8 @@ impl Monitor {
             if waited >= LATE_MARGIN {
                 health.load = health.load.max(flight.load);
             }
-            let is_stuck = health.is_down(now) || (health.is_unresponsive && !flight.is_watch);
+            let is_stuck =
+                health.is_down(now) || (health.is_unresponsive && flight.load != Load::Watch);
             !is_stuck || flight.window.is_none_or(|window| waited < window)
         });
         let needs_clock = self.clock().tick(now);

@@ -13,6 +13,8 @@ const DOWN_MS = 3000;
 const TICKS_TO_EJECT = 2;
 const TICKS_TO_READMIT = 8;
 const STREAM_PROBE_INTERVAL_MS = 250;
+/** A watch waits out seconds of silence anyway, and every probe costs its node a wake-up. */
+const WATCH_PROBE_INTERVAL_MS = 1000;
 /** This limit keeps a client of a large, busy cluster from adding much to its load. */
 const PROBES_PER_TICK_MAX = 8;
 /** Fewer bytes in a tick aren't progress, because a proxy in front of a frozen node still sends control frames. */
@@ -28,9 +30,11 @@ export class EndpointHealth {
   isUnresponsive = false;
   /** True if the endpoint's watches should move too. */
   isDown = false;
-  /** The caller sets this field and the next before each tick. */
+  /** The caller sets this field and the next two before each tick. */
   hasWaitingCall = false;
+  /** True if a stream other than a watch is open. */
   hasStream = false;
+  hasWatch = false;
   /** The number of consecutive ticks that contradict `isEjected`. */
   streak = 0;
   isProbing = false;
@@ -113,7 +117,10 @@ export function dueForProbe(
   needsOther: boolean,
 ): readonly EndpointHealth[] {
   const due = all.filter(
-    (one) => isSuspect(one) || (one.hasStream && nowMs - one.sentMs >= STREAM_PROBE_INTERVAL_MS),
+    (one) =>
+      isSuspect(one) ||
+      (one.hasStream && nowMs - one.sentMs >= STREAM_PROBE_INTERVAL_MS) ||
+      (one.hasWatch && nowMs - one.sentMs >= WATCH_PROBE_INTERVAL_MS),
   );
   const others = all.filter((one) => !due.includes(one));
   if (others.length > 0 && (needsOther || all.some((one) => isSuspect(one) && !staysDown(one))))
@@ -150,6 +157,12 @@ function isSuspect({ hasWaitingCall, silentSinceMs, isEjected, streak }: Endpoin
 }
 
 /** An endpoint that stays down needs no comparison, so an outage adds no load to the others. */
-function staysDown({ isEjected, silentSinceMs, hasWaitingCall, hasStream }: EndpointHealth): boolean {
-  return isEjected && silentSinceMs !== undefined && !hasWaitingCall && !hasStream;
+function staysDown({
+  isEjected,
+  silentSinceMs,
+  hasWaitingCall,
+  hasStream,
+  hasWatch,
+}: EndpointHealth): boolean {
+  return isEjected && silentSinceMs !== undefined && !hasWaitingCall && !hasStream && !hasWatch;
 }

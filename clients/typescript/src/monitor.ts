@@ -131,6 +131,7 @@ export class Monitor {
     for (const health of all) {
       health.hasWaitingCall = false;
       health.hasStream = false;
+      health.hasWatch = false;
       if (health.isEjected) this.#probes.get(health)?.checked.resolve();
     }
     for (const flight of this.#flights) inspect(flight, nowMs - flight.startedMs);
@@ -164,7 +165,8 @@ function isStream({ kind }: Flight): boolean {
 
 function inspect(flight: Flight, waitedMs: number): void {
   const { health, cancel } = flight;
-  if (isStream(flight)) health.hasStream = true;
+  if (flight.kind === 'watch') health.hasWatch = true;
+  else if (flight.kind === 'stream') health.hasStream = true;
   else if (waitedMs >= LATE_MARGIN_MS) health.hasWaitingCall = true;
   const isStuck = flight.kind === 'watch' ? health.isDown : health.isUnresponsive;
   if (!isStuck || cancel === undefined || waitedMs < flight.windowMs) return;

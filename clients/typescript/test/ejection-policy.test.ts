@@ -5,6 +5,7 @@ import { dueForProbe, EndpointHealth, judge } from '../src/ejection-policy.ts';
 type Tick = Record<'calls' | 'streams' | 'ejected' | 'unresponsive' | 'probes', string> & {
   times: number;
   successes?: string;
+  watches?: string;
   down?: string;
   busy?: string;
   roundTripsMs: Record<string, number>;
@@ -23,6 +24,7 @@ test.each(cases)('$name', ({ endpoints, ticks }) => {
     for (const one of all) {
       one.hasWaitingCall = tick.calls.includes(one.name);
       one.hasStream = tick.streams.includes(one.name);
+      one.hasWatch = tick.watches?.includes(one.name) === true;
     }
     judge(nowMs, all);
     const due = dueForProbe(nowMs, all, false);

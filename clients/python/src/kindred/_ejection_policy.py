@@ -20,6 +20,8 @@ _DOWN_S = 3.0
 _TICKS_TO_EJECT = 2
 _TICKS_TO_READMIT = 8
 _STREAM_PROBE_INTERVAL_S = 0.25
+# A watch waits out seconds of silence anyway, and every probe costs its node a wake-up.
+_WATCH_PROBE_INTERVAL_S = 1.0
 # This limit keeps a client of a large, busy cluster from adding much to its load.
 _PROBES_PER_TICK_MAX = 8
 
@@ -37,8 +39,10 @@ class EndpointHealth:
     down: bool = False
     """True if the endpoint's watches should move too."""
     has_waiting_call: bool = False
-    """The caller sets this field and the next before each tick."""
+    """The caller sets this field and the next two before each tick."""
     has_stream: bool = False
+    """True if a stream other than a watch is open."""
+    has_watch: bool = False
     streak: int = 0
     """The number of consecutive ticks that contradict `ejected`."""
     probing: bool = False
@@ -113,10 +117,12 @@ def due_for_probe(
     for health in endpoints:
         silent = health.silent_since is not None
         suspect = health.has_waiting_call or silent or health.ejected or health.streak > 0
+        is_streaming = health.has_stream or health.has_watch
         # An endpoint that stays down needs no comparison, so an outage adds no load to the others.
-        stays_down = health.ejected and silent and not health.has_waiting_call and not health.has_stream
+        stays_down = health.ejected and silent and not health.has_waiting_call and not is_streaming
         needs_other |= suspect and not stays_down
-        if suspect or (health.has_stream and now - health.sent_at >= _STREAM_PROBE_INTERVAL_S):
+        interval = _STREAM_PROBE_INTERVAL_S if health.has_stream else _WATCH_PROBE_INTERVAL_S
+        if suspect or (is_streaming and now - health.sent_at >= interval):
             due.append(health)
         else:
             others.append(health)

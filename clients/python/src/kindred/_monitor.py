@@ -174,14 +174,15 @@ class Monitor(ABC):
             indexes = {endpoints.health[index]: index for index in allowed if endpoints.is_verified(index)}
             judge(now, [*indexes])
             for health in indexes:
-                health.has_waiting_call = health.has_stream = False
+                health.has_waiting_call = health.has_stream = health.has_watch = False
             for flight in self.flights.copy():
                 health, waited, cancel = (
                     endpoints.health[flight.endpoint],
                     now - flight.started_at,
                     flight.cancel,
                 )
-                health.has_stream |= flight.is_stream
+                health.has_stream |= flight.is_stream and not flight.is_watch
+                health.has_watch |= flight.is_watch
                 health.has_waiting_call |= not flight.is_stream and waited >= LATE_MARGIN_S
                 is_silent = health.down if flight.is_watch else health.unresponsive
                 is_stuck = is_silent and waited >= flight.window

@@ -26,6 +26,8 @@ fn passes_the_shared_cases() {
                     health.load = Load::WaitingCall;
                 } else if lists("streams", name) {
                     health.load = Load::Stream;
+                } else if lists("watches", name) {
+                    health.load = Load::Watch;
                 }
             }
             let due = due_for_probe(now, &all, false);

@@ -37,6 +37,9 @@ final class EndpointHealth {
   private static final int TICKS_TO_READMIT = 8;
   private static final long STREAM_PROBE_INTERVAL = 250_000_000;
 
+  /** A watch waits out seconds of silence anyway, and every probe costs its node a wake-up. */
+  private static final long WATCH_PROBE_INTERVAL = 1_000_000_000;
+
   /** This limit keeps a client of a large, busy cluster from adding much to its load. */
   private static final int PROBES_PER_TICK_MAX = 8;
 
@@ -49,6 +52,7 @@ final class EndpointHealth {
   private boolean down;
   private boolean hasWaitingCall;
   private boolean hasStream;
+  private boolean hasWatch;
 
   /** The number of consecutive ticks that contradict {@code ejected}. */
   private int streak;
@@ -70,7 +74,7 @@ final class EndpointHealth {
   private long distance;
 
   EndpointHealth(long now) {
-    sentAt = now - STREAM_PROBE_INTERVAL;
+    sentAt = now - WATCH_PROBE_INTERVAL;
     progressAt = now - SILENT_MARGIN;
   }
 
@@ -102,6 +106,7 @@ final class EndpointHealth {
       health.roundTrip = 0;
       health.hasWaitingCall = false;
       health.hasStream = false;
+      health.hasWatch = false;
     }
   }
 
@@ -112,10 +117,12 @@ final class EndpointHealth {
     boolean needsOther = wantsOther;
     for (EndpointHealth one : all) {
       boolean suspect = one.hasWaitingCall || one.silent || one.ejected || one.streak > 0;
+      boolean streaming = one.hasStream || one.hasWatch;
       // An endpoint that stays down needs no comparison, so an outage adds no load to the others.
-      boolean staysDown = one.ejected && one.silent && !one.hasWaitingCall && !one.hasStream;
+      boolean staysDown = one.ejected && one.silent && !one.hasWaitingCall && !streaming;
       needsOther |= suspect && !staysDown;
-      if (suspect || (one.hasStream && now - one.sentAt >= STREAM_PROBE_INTERVAL)) {
+      long interval = one.hasStream ? STREAM_PROBE_INTERVAL : WATCH_PROBE_INTERVAL;
+      if (suspect || (streaming && now - one.sentAt >= interval)) {
         due.add(one);
       } else if (other == null || one.sentAt - other.sentAt < 0) {
         other = one;
@@ -158,9 +165,10 @@ final class EndpointHealth {
   }
 
   /** Records what is in flight during this tick. */
-  void addLoad(boolean waitingCall, boolean stream) {
+  void addLoad(boolean waitingCall, boolean stream, boolean watch) {
     hasWaitingCall |= waitingCall;
-    hasStream |= stream;
+    hasStream |= stream && !watch;
+    hasWatch |= watch;
   }
 
   /**

@@ -157,7 +157,8 @@ final class Monitor {
     EndpointHealth.judge(now, all);
     for (Flight flight : flights) {
       long waited = now - flight.startedNanos;
-      flight.health.addLoad(!flight.stream && waited >= EndpointHealth.LATE_MARGIN, flight.stream);
+      boolean waiting = !flight.stream && waited >= EndpointHealth.LATE_MARGIN;
+      flight.health.addLoad(waiting, flight.stream, flight.watch);
       boolean stuck = flight.watch ? flight.health.isDown() : flight.health.isUnresponsive();
       if (stuck && waited >= flight.windowNanos) {
         flight.abandoned = true;

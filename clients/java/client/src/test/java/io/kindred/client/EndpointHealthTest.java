@@ -19,6 +19,7 @@ class EndpointHealthTest {
       int times,
       String calls,
       String streams,
+      String watches,
       String ejected,
       String unresponsive,
       String down,
@@ -60,7 +61,8 @@ class EndpointHealthTest {
     String[] names = one.endpoints().split("");
     EndpointHealth.judge(now, all);
     for (int i = 0; i < names.length; i++) {
-      all.get(i).addLoad(tick.calls().contains(names[i]), tick.streams().contains(names[i]));
+      boolean watch = tick.watches() != null && tick.watches().contains(names[i]);
+      all.get(i).addLoad(tick.calls().contains(names[i]), tick.streams().contains(names[i]), watch);
     }
     List<EndpointHealth> due = EndpointHealth.dueForProbe(now, all, false);
     due.forEach(health -> health.probeSent(now));
