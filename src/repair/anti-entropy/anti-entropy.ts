@@ -328,9 +328,9 @@ export class AntiEntropy implements BackgroundService {
     };
     try {
       const outcome = await runExchange(this.#deps, request, counts);
-      if (outcome.kind === 'equal' && outcome.left === undefined) this.counters.exchangesEqual++;
+      if (outcome.kind === 'equal') this.counters.exchangesEqual++;
       this.#report(wanted, outcome, counts, clock.monotonicMs() - startedMs);
-      if (outcome.kind !== 'equal' || outcome.left !== undefined || !coversAllKeys(wanted)) return outcome;
+      if (outcome.kind !== 'equal' || !coversAllKeys(wanted)) return outcome;
       const { layout, storeState } = this.#deps;
       if (layout.region !== undefined || !storeState.isComplete)
         await this.#prove(wanted, outcome, startedMs);

@@ -319,11 +319,6 @@ test('leaves a corrupt record on the peer to a repair that reads all replicas', 
   expect(counts).toMatchObject({ keysDiffering: 1, keysRepaired: 0, keysLeft: 1 });
   expect(a.leftToAll).toEqual([Buffer.from(keyOf('other')).toString()]);
   expect(b.settled).toBe(0);
-
-  const tolerant = await compare(a, b, { mayLeaveKeys: true });
-  const { partition } = a.records.place(keyOf('other'));
-  expect(tolerant.outcome).toMatchObject({ kind: 'equal', left: new Set([partition]) });
-  expect(b.settled).toBe(1);
 });
 
 test('does not replace a corrupt local record with the copy of a single peer', async () => {

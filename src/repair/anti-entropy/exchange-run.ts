@@ -58,8 +58,6 @@ export interface ExchangeRequest {
   readonly keys?: readonly Uint8Array[] | undefined;
   /** If true, the sync is one-way: the peer gets this node's data, but not the reverse. */
   readonly isTransfer?: boolean;
-  /** If true, the exchange succeeds even if the two nodes can't repair some keys. The outcome lists the affected partitions. */
-  readonly mayLeaveKeys?: boolean;
   /**
    * Called if this node or the peer has no space for a record. Returns the copies that other nodes must hold for the exchange to
    * succeed anyway, or `undefined` if it must fail.
@@ -98,8 +96,6 @@ export type ExchangeOutcome =
       readonly store: ReportedStore;
       /** See `ExchangePeer.place`. */
       readonly place: PeerPlace | undefined;
-      /** The partitions with keys that still differ, if any. See `mayLeaveKeys`. */
-      readonly left?: ReadonlySet<PartitionId> | undefined;
       /** True if the peer's store had started empty and was still syncing when the exchange began. */
       readonly isPeerSyncing?: boolean | undefined;
       /** See `ExchangePeer.isReliable`. */
@@ -170,8 +166,6 @@ class ExchangeRun {
   #isLinkNarrow = false;
   #isPeerSyncing: boolean | undefined;
   readonly #workers = new Set<Promise<void>>();
-  /** Partitions with keys that could not be repaired. */
-  readonly #left = new Set<PartitionId>();
   /** Set if a node was still building trees, so that the exchange may have skipped partitions. */
   #unbuilt: Side | undefined;
   /** Set if a node had no space for a key that it needs. */
@@ -211,13 +205,13 @@ class ExchangeRun {
 
   async run(): Promise<ExchangeOutcome> {
     const { trees, env } = this.#deps;
-    const { ownerClass, dryRun, bucket, keys, mayLeaveKeys = false, allowsPartial = false } = this.#request;
+    const { ownerClass, dryRun, bucket, keys, allowsPartial = false } = this.#request;
     if (keys === undefined && !allowsPartial && !trees.ready(ownerClass))
       return { kind: 'not-ready', where: 'here' };
     const process = this.#peer.process;
     if (process === undefined) return { kind: 'failed', why: 'away', message: 'not connected' };
     try {
-      await (keys === undefined ? this.#walk() : this.#repair(keys, undefined));
+      await (keys === undefined ? this.#walk() : this.#repair(keys));
     } finally {
       await Promise.all(this.#workers);
     }
@@ -226,8 +220,7 @@ class ExchangeRun {
     if (this.#noSpace !== undefined) return this.#noSpace;
     if (this.#unbuilt !== undefined) return { kind: 'not-ready', where: this.#unbuilt };
     this.#counts.progress = 1;
-    const isLeft = this.#counts.keysLeft > 0 && !mayLeaveKeys;
-    if (dryRun || bucket !== undefined || isLeft) return { kind: 'looked' };
+    if (dryRun || bucket !== undefined || this.#counts.keysLeft > 0) return { kind: 'looked' };
     // Fault injection. This is safe because clients may write at any point during an exchange.
     if (env.rarePath('comparison-ends-late')) await sleep(env.timers, lateMs);
     const ended = await this.#peer.end();
@@ -247,7 +240,6 @@ class ExchangeRun {
         mapVersion: this.#peer.startMapVersion,
         store: { replica, newestEpoch, keepsHints },
         place: this.#peer.place,
-        left: this.#left.size === 0 ? undefined : this.#left,
         isPeerSyncing: this.#isPeerSyncing,
         isPeerReliable: this.#peer.isReliable,
       }
@@ -337,7 +329,7 @@ class ExchangeRun {
       if (step.kind === 'differ') {
         const { env, peers } = this.#deps;
         const promptMs = env.clock.monotonicMs() + step.keys.length * narrowKeyMs;
-        await this.#repair(step.keys, partition);
+        await this.#repair(step.keys);
         this.#isLinkNarrow =
           env.clock.monotonicMs() > promptMs && peers.background(this.#request.peer).isTransferring;
         continue;
@@ -367,17 +359,17 @@ class ExchangeRun {
     return { kind: 'page', page: await trees.leafEntries(ownerClass, partition, leaves, after, limit) };
   }
 
-  async #repair(keys: readonly Uint8Array[], partition: PartitionId | undefined): Promise<void> {
+  async #repair(keys: readonly Uint8Array[]): Promise<void> {
     const { bucket } = this.#request;
     const chosen = bucket === undefined ? keys : keys.filter((key) => bucketNameOf(key) === bucket);
     await forEachConcurrently(
       chosen,
       Math.min(keysMax, chosen.length),
-      (key) => this.#window?.run(() => this.#repairKey(key, partition)) ?? this.#repairKey(key, partition),
+      (key) => this.#window?.run(() => this.#repairKey(key)) ?? this.#repairKey(key),
     );
   }
 
-  async #repairKey(recordKey: Uint8Array, partition: PartitionId | undefined): Promise<void> {
+  async #repairKey(recordKey: Uint8Array): Promise<void> {
     if (this.#isOver) return;
     const { records, tombstones, layout, coordinator } = this.#deps;
     const counts = this.#counts;
@@ -391,7 +383,7 @@ class ExchangeRun {
       if (error instanceof NoSpaceError) return await this.#rejected('here', recordKey, error.message);
       if (!(error instanceof MalformedError)) throw error;
       // The record can't be decoded or its bucket is unknown, so the replicas can't sync it.
-      this.#leave(partition);
+      this.#leave();
       return;
     }
     switch (repair.kind) {
@@ -402,7 +394,7 @@ class ExchangeRun {
         if (!dryRun) counts.keysRepaired++;
         return;
       case 'corrupt': {
-        this.#leave(partition);
+        this.#leave();
         const bucket = layout.bucketOf(recordKey);
         if (!dryRun && bucket !== undefined) coordinator.repairLater(bucket, recordKey);
         return;
@@ -411,7 +403,7 @@ class ExchangeRun {
         if (repair.why === 'no-space') return await this.#rejected('there', recordKey, repair.message);
         if (repair.why !== 'rejected') return this.#end(repair);
         // The record is too large to send, or the peer isn't allowed to store it. Other records aren't affected, so continue.
-        this.#leave(partition);
+        this.#leave();
         return;
     }
   }
@@ -419,7 +411,7 @@ class ExchangeRun {
   /** Handles a key that a node has no space for. The exchange continues, because that node can still apply deletes and send data. */
   async #rejected(where: Side, recordKey: Uint8Array, message: string): Promise<void> {
     if (await this.#mayLack(where, recordKey)) return;
-    this.#leave(undefined);
+    this.#leave();
     this.#noSpace ??= { kind: 'failed', why: 'no-space', message };
     if (this.#counts.keysLeft >= rejectedKeysMax) this.#end(this.#noSpace);
   }
@@ -442,10 +434,9 @@ class ExchangeRun {
   }
 
   /** Records a key that the two nodes can't repair on their own. */
-  #leave(partition: PartitionId | undefined): void {
+  #leave(): void {
     this.#counts.keysDiffering++;
     this.#counts.keysLeft++;
-    if (partition !== undefined) this.#left.add(partition);
   }
 
   #end(ending: Ending): void {
