@@ -9,8 +9,9 @@ import { planOf } from './plan/generate-plan.ts';
 import { outageStoryOf } from './plan/watch-outages.ts';
 import { runSeed } from './simulation.ts';
 
-test.for([21, 25, 29, 33, 37].map((seed) => ({ seed, story: outageStoryOf(seed) })))(
-  'watches meet their deadlines in the scenario $story',
+// In the last three seeds, a disk hangs, a replica syncs over slow links, and a disk is full.
+test.for([21, 25, 29, 33, 37, 69, 85, 109].map((seed) => ({ seed, story: outageStoryOf(seed) })))(
+  'watches meet their deadlines in the scenario $story of seed $seed',
   async ({ seed, story }) => {
     const { violations, crash, counts } = await runSeed(planOf(seed, 'watches'));
     expect({ violations, crash }).toEqual({ violations: [], crash: undefined });

@@ -119,9 +119,9 @@ const unavailable = 14;
 const deadlineExceeded = 4;
 /** How often the library transparently retries a call after a broken connection. It retries once and sets a header. */
 const libraryRetryPercent = 25;
-/** The client libraries probe the node of a watch at this interval, and leave a node that has been silent for `silentMsMax`. */
+/** The client libraries probe the node of a watch, and leave it after at most this much silence. */
+const silentMsMax = 4_000;
 const probeMs = 250;
-const silentMsMax = 3_000;
 
 export class ClientConnection implements ClientTransport {
   readonly node: string;
