@@ -44,7 +44,7 @@ export interface NodeSnapshot {
   readonly regionStatus?: RegionStatus | undefined;
 }
 
-export interface DiagnosticDependencies extends Pick<NodeContext, 'self' | 'env'> {
+export interface DiagnosticDependencies extends Pick<NodeContext, 'self' | 'env' | 'clusterTime'> {
   readonly coordination: Coordination;
   readonly topology: TopologyDependencies;
   readonly snapshot: () => NodeSnapshot;
@@ -73,7 +73,7 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
         const shown = request.includeData ? 'all' : mayRead ? 'metadata' : 'nothing';
         const { bucket, recordKey } = namedKey(request.key, layout.buckets, limits);
         const views = await coordination.inspect(recordKey, bucket, call.deadlineMs);
-        const nowMicros = env.clock.wallMicros();
+        const nowMicros = dependencies.clusterTime.nowMicros();
         const placement = layout.placementFor(stableClassOf(bucket));
         const partition = partitionOf(tokenOf(layout.hash64, recordKey), placement.layout.partitions);
         const merged = mergeViews(views, bucket);

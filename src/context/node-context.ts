@@ -2,6 +2,7 @@
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { Config } from '../config/config.ts';
+import type { ClusterTime } from '../core/causality/cluster-time.ts';
 import type { ContextTokens } from '../core/causality/record-codec.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Hash64 } from '../core/layout/token.ts';
@@ -18,6 +19,8 @@ export interface NodeContext {
   readonly self: NodeId;
   readonly config: Config;
   readonly env: Env;
+  /** The time of every TTL and every read. */
+  readonly clusterTime: ClusterTime;
   readonly log: Logger;
   readonly metrics: Metrics;
   /** `undefined` if tracing is off. */

@@ -51,6 +51,7 @@ export function buildCoordinator(
     {
       self,
       env,
+      clusterTime: node.clusterTime,
       hash64: node.keyHash64,
       layout,
       clientOf: replicaClients(layout, local, (peer) => peers.link(peer)),

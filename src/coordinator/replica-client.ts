@@ -184,7 +184,7 @@ export interface PlacingLayout
   readonly placementFor: (ownerClass: OwnerClass) => Pick<Placement, 'preferenceList'>;
 }
 
-export interface CoordinatorParts extends Pick<NodeContext, 'self' | 'env'> {
+export interface CoordinatorParts extends Pick<NodeContext, 'self' | 'env' | 'clusterTime'> {
   readonly clientOf: (node: NodeId) => ReplicaClient;
   readonly lists: PreferenceLists;
   readonly slow: Slowness;

@@ -161,7 +161,7 @@ export class ReplicatedWrite {
     const { outcome, stored } = replica.coordinate(key, intent, options);
     if (outcome.kind === 'written') {
       const { dot, context, bytes, replayed, record } = outcome;
-      const versionsHeld = siblingsIncluding(record, dot, this.#deps.env.clock.wallMicros());
+      const versionsHeld = siblingsIncluding(record, dot, this.#deps.clusterTime.nowMicros());
       this.#made = { dot, context, bytes, replayed, versionsHeld, state: record.state };
       checkSiblings(this.#deps, bucket, recordKey, record);
       if (!replayed) this.#send(this.#made);

@@ -146,6 +146,8 @@ export type Failure =
   | { readonly kind: 'request-forgotten' }
   /** A retried touch found no live value, but an earlier attempt may have succeeded on a replica that didn't respond. */
   | { readonly kind: 'may-be-touched' }
+  /** The request depends on the cluster's time, which this node doesn't know. */
+  | { readonly kind: 'time-in-doubt' }
   /** The counter doesn't recognize the writer ID. If `outcome` is `unknown`, an earlier attempt may have been counted. */
   | { readonly kind: 'writer-expired'; readonly outcome: 'not-applied' | 'unknown' }
   /** A gRPC library retried a write that has no request ID. The retry did nothing, but the original may have been applied. */

@@ -161,7 +161,7 @@ const statuses: {
       ErrorReason.ERROR_REASON_NODE_DRAINING,
       'the kindred-identity header names a different node; the request was not executed. Use another node',
     ),
-  // These three have the same reason as `misdirected`, so that clients move to another node.
+  // These four have the same reason as `misdirected`, so that clients move to another node.
   'other-cluster': ({ uid }) =>
     notApplied(
       status.UNAVAILABLE,
@@ -175,6 +175,12 @@ const statuses: {
       status.UNAVAILABLE,
       ErrorReason.ERROR_REASON_NODE_DRAINING,
       `${problem}; the request was not executed. Retry, or use another node`,
+    ),
+  'time-in-doubt': () =>
+    notApplied(
+      status.UNAVAILABLE,
+      ErrorReason.ERROR_REASON_NODE_DRAINING,
+      "the node can't tell which values have expired, because no majority of the clocks confirms its time; the request was not executed. Retry, or use another node. If this lasts, synchronize the clocks with NTP",
     ),
   unauthenticated: ({ problem }) =>
     notApplied(status.UNAUTHENTICATED, ErrorReason.ERROR_REASON_UNSPECIFIED, problem),

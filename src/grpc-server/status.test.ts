@@ -86,6 +86,7 @@ const failures: { readonly [K in Failure['kind']]: readonly (Failure & { readonl
   'operation-running': [{ kind: 'operation-running', problem }],
   'not-ready': [{ kind: 'not-ready', problem }],
   'no-cluster': [{ kind: 'no-cluster', problem }],
+  'time-in-doubt': [{ kind: 'time-in-doubt' }],
   'stale-map': [{ kind: 'stale-map', problem }],
   'change-rejected': [
     { kind: 'change-rejected', cause: 'request', problem },

@@ -4,6 +4,7 @@
  */
 
 import type { Coordination, WriteOperation } from '../coordinator/operation.ts';
+import type { ClusterTime } from '../core/causality/cluster-time.ts';
 import { decideRewind, isRewind } from '../core/causality/coordinated-rewind.ts';
 import { decideUpdate } from '../core/causality/coordinated-update.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
@@ -18,6 +19,7 @@ import { failureOfWrite } from '../replica/core/write-outcome.ts';
 
 export interface FormatSwitchDependencies {
   readonly env: Env;
+  readonly clusterTime: ClusterTime;
   readonly coordination: Coordination;
   readonly keyOperations: KeyOperations;
   readonly version: Features;
@@ -90,12 +92,12 @@ async function currentRecord(
 }
 
 function tryUpdate(
-  { env, membersMax }: FormatSwitchDependencies,
+  { clusterTime, membersMax }: FormatSwitchDependencies,
   { bucket }: WriteOperation,
   intent: UpdateIntent,
   record: VersionedRecord | undefined,
 ): void {
-  const nowMicros = env.clock.wallMicros();
+  const nowMicros = clusterTime.nowMicros();
   const rules = {
     bucket,
     own: anyReplica,

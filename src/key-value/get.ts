@@ -1,5 +1,4 @@
 import type { ReadReport, ReadResult } from '../coordinator/operation.ts';
-import { timeForRecord } from '../core/causality/cluster-time.ts';
 import type { ContextTokens } from '../core/causality/record-codec.ts';
 import type { GetResponse } from '../gen/kindred/v1/kv.ts';
 import { ConflictMode as WireConflictMode } from '../gen/kindred/v1/types.ts';
@@ -7,24 +6,26 @@ import { getLinearizable } from './linearizable/linearizable-reads.ts';
 import type { ClientOperation } from './operation.ts';
 import { type ConflictMode, getResponseOf, hasSiblings, type ReadView } from './read-response.ts';
 import { achievedMessage, choiceOf } from './request-options.ts';
+import { agreedMicros, hasExpiry } from './request-time.ts';
 
 export const get: ClientOperation<'get'> = {
   name: 'get',
   kind: 'read',
   verb: 'read',
   async execute({ key, options }, run) {
-    const { env, coordination, tokens, metrics } = run.node;
+    const { clusterTime, coordination, tokens, metrics } = run.node;
     const named = run.key(key);
     if (named.bucket.conflictPolicy === 'linearizable') return await getLinearizable(named, options, run);
     const read = run.read(named, options);
     const view = {
       recordKey: read.recordKey,
-      nowMicros: env.clock.wallMicros(),
+      nowMicros: clusterTime.nowMicros(),
       onConflict: conflictModeOf(options?.onConflict ?? 0),
       omitData: options?.omitData ?? false,
     };
+    const { isInDoubt } = clusterTime;
     const result = await coordination.read(read);
-    view.nowMicros = timeForRecord(result.record, view.nowMicros, run.node.clusterMicros);
+    if (isInDoubt && hasExpiry(result.record)) view.nowMicros = agreedMicros(run.node);
     if (run.how.call !== undefined && hasSiblings(result.record, view.nowMicros))
       metrics.clientOperations.readsWithSiblings++;
     const response = responseOf(result, view, tokens);

@@ -3,7 +3,8 @@ import { expirySumOf } from './expiry-sum.ts';
 import { requireNoCondition } from './linearizable/linearizable-options.ts';
 import { putLinearizable } from './linearizable/linearizable-writes.ts';
 import type { ClientOperation } from './operation.ts';
-import { causalityOf, expiryOf, keepsLaterOf, requestIdOf, requireUpgrade } from './request-options.ts';
+import { causalityOf, keepsLaterOf, requestIdOf, requireUpgrade } from './request-options.ts';
+import { expiryFromNow } from './request-time.ts';
 import { checkValue, encodeValue } from './stored-value.ts';
 import { writeResponse } from './write-response.ts';
 
@@ -22,7 +23,7 @@ export const put: ClientOperation<'put'> = {
     if (bucket.conflictPolicy === 'linearizable') return await putLinearizable(request, value, key, run);
     requireNoCondition(request);
     const causality = causalityOf(request.causality, bucket, recordKey, node.tokens);
-    const expiry = expiryOf(request.expiry, bucket, node.env.clock.wallMicros());
+    const expiry = expiryFromNow(request.expiry, bucket, node);
     const mayBeKept = causality.kind === 'context' && request.expiry?.$case === 'expireTime';
     const requestId = requestIdOf(options?.requestId, 'options.request_id');
     const intent = {

@@ -11,7 +11,6 @@
  */
 
 import type { ReadOperation, WriteOperation, WriteResult } from '../coordinator/operation.ts';
-import { timeForRecord } from '../core/causality/cluster-time.ts';
 import { contextOfReplayedTouch } from '../core/causality/coordinated-touch.ts';
 import {
   changedAt,
@@ -42,7 +41,8 @@ import { expirySumOf, requestSumOf } from './expiry-sum.ts';
 import { touchLinearizable } from './linearizable/linearizable-writes.ts';
 import type { ClientOperation, OperationDependencies } from './operation.ts';
 import { readStateOf } from './read-response.ts';
-import { expiryOf, requestIdOf } from './request-options.ts';
+import { requestIdOf } from './request-options.ts';
+import { agreedMicros, expiryFromNow, hasExpiry } from './request-time.ts';
 import { readAfterFound } from './write-outcome.ts';
 import { writeReportMessage } from './write-response.ts';
 
@@ -59,12 +59,12 @@ export const touch: ClientOperation<'touch'> = {
     buckets.get(key?.bucket || 'default')?.conflictPolicy === 'linearizable',
   async execute(request, run) {
     const { node } = run;
-    const { coordination, tokens, env } = node;
+    const { coordination, tokens, clusterTime } = node;
     const { options } = request;
     const key = run.key(request.key);
     const { bucket, recordKey } = key;
     if (request.expiry === undefined) throw invalid('expiry', 'is required; set ttl, expire_time or never');
-    const expiry = expiryOf(request.expiry, bucket, env.clock.wallMicros());
+    const expiry = expiryFromNow(request.expiry, bucket, node);
     if (bucket.conflictPolicy === 'linearizable') return await touchLinearizable(request, key, run);
     const context = tokens.decode(request.context, recordKey, 'context');
     const requestId = requestIdOf(options?.requestId, 'options.request_id');
@@ -104,11 +104,11 @@ export const touch: ClientOperation<'touch'> = {
       const { record } = await coordination
         .read(read)
         .catch((error) => explainQuorum(error, bucket.replication, 'A touch reads a quorum'));
-      const state = readStateOf(record, timeForRecord(record, env.clock.wallMicros(), node.clusterMicros));
+      const state = readStateOf(record, hasExpiry(record) ? agreedMicros(node) : clusterTime.nowMicros());
       const seen = contextOf(record);
       if (state.kind === 'absent') {
         // This lookup must follow the read, because the first attempt can reach a replica until the value expires.
-        // A local quorum may not have received the value at all.
+        // An expired value comes back if any replica has stored a touch of it, and a local quorum may not have received it at all.
         const mayReturn = hasExpiry(record) || isLocalLevel(read.strength);
         const retried = earlier === undefined && mayReturn ? run.retriedId : undefined;
         if (retried !== undefined && !(await isUnseenEverywhere(node, write, retried)))
@@ -133,7 +133,7 @@ export const touch: ClientOperation<'touch'> = {
       }
       if (result.kind === 'forwarded') return run.forwarded(result);
       const oldEnd = (state.kind === 'merged' ? state.state.expiry : state.version).expiresAt;
-      if (oldEnd !== undefined && oldEnd <= env.clock.wallMicros()) {
+      if (oldEnd !== undefined && oldEnd <= clusterTime.nowMicros()) {
         const after = await readAfterFound(coordination, { ...read, minContext: result.context });
         if (after === undefined) throw new OperationError({ kind: 'expired', outcome: 'unknown' });
         if (!hasSurvived(after.record, oldEnd, expiresAt))
@@ -151,12 +151,6 @@ export const touch: ClientOperation<'touch'> = {
     }
   },
 };
-
-/** An expired value comes back if any replica has stored a touch of it. A deleted one doesn't. */
-function hasExpiry(record: VersionedRecord | undefined): boolean {
-  const { versions = [], state } = record ?? {};
-  return [...versions, state?.expiry].some((value) => value?.expiresAt !== undefined);
-}
 
 /**
  * Returns true if the touch took effect on a value that would have expired at `oldEnd`. A value whose expiry was set before that time
@@ -188,11 +182,14 @@ async function touchValue(
   write: WriteOperation,
   intent: TouchIntent,
   { expiresAt = Number.POSITIVE_INFINITY }: Version,
-  { coordination, version, env: { clock } }: OperationDependencies,
+  { coordination, version, clusterTime, env: { clock } }: OperationDependencies,
 ): Promise<WriteResult> {
   if (!version.has('touches')) {
     // Waiting for the format must neither use up the request's time nor let the value expire.
-    const leftMs = Math.min(write.deadlineMs - clock.monotonicMs(), (expiresAt - clock.wallMicros()) / 1000);
+    const leftMs = Math.min(
+      write.deadlineMs - clock.monotonicMs(),
+      (expiresAt - clusterTime.nowMicros()) / 1000,
+    );
     await version.tryEnable('touches', clock.monotonicMs() + leftMs / 2);
   }
   return await coordination.write({ ...write, intent });
@@ -224,7 +221,7 @@ async function replayedTouch(
   { bucket, recordKey, strength, deadlineMs, span }: WriteOperation,
   { requestId, condition = emptyContext, expirySum }: TouchIntent,
   sum: RequestSum,
-  { coordination, tokens, env, metrics, mapVersion, version }: OperationDependencies,
+  { coordination, tokens, env, clusterTime, metrics, mapVersion, version }: OperationDependencies,
 ): Promise<TouchResponse | 'known-id' | undefined> {
   if (requestId === undefined) return undefined;
   const nowMs = env.clock.monotonicMs();
@@ -247,7 +244,7 @@ async function replayedTouch(
   // The first attempt may have reached only one replica. This read returns only after read repair has copied it to a quorum.
   const minContext = contextAfterWrite(emptyContext, found.dot, 0);
   const current = await coordination.read({ ...read, minContext, deadlineMs }).catch(withUnknownOutcome);
-  if (hasLiveState(current.record, env.clock.wallMicros())) return 'known-id';
+  if (hasLiveState(current.record, clusterTime.nowMicros())) return 'known-id';
   metrics.replayedWrites.add();
   return {
     applied: true,

@@ -7,7 +7,8 @@ import { checkFirstWrite } from './format-switch.ts';
 import { updateLinearizable } from './linearizable/linearizable-update.ts';
 import { responseValue } from './merged-value.ts';
 import type { ClientOperation } from './operation.ts';
-import { expiryOf, requestIdOf } from './request-options.ts';
+import { requestIdOf } from './request-options.ts';
+import { expiryFromNow } from './request-time.ts';
 import { changesOf, linearizableChangesOf } from './update-changes.ts';
 import { writeReportMessage } from './write-response.ts';
 
@@ -26,7 +27,7 @@ export const update: ClientOperation<'update'> = {
     const key = run.key(request.key);
     const { bucket, recordKey } = key;
     const ttl = request.ttl && ({ $case: 'ttl', value: request.ttl } as const);
-    const expiry = expiryOf(ttl, bucket, node.env.clock.wallMicros());
+    const expiry = expiryFromNow(ttl, bucket, node);
     const isRetry = options?.retry === true || run.how.isRetry;
     const requestId = requestIdOf(options?.requestId, 'options.request_id');
     if (bucket.conflictPolicy === 'linearizable') {

@@ -2,7 +2,6 @@
 
 import type { NodeContext } from '../context/node-context.ts';
 import { HybridClock } from '../core/causality/clocks.ts';
-import { ClusterTime } from '../core/causality/cluster-time.ts';
 import { newestFormat } from '../core/format-numbers.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
 import { wanTrafficOf } from '../peer-link/wan-traffic.ts';
@@ -20,7 +19,6 @@ import { StreamGuard } from './stream-guard.ts';
 /** What the replica needs to know about the cluster. It is built before the peer connections, which then keep it current. */
 export interface ClusterState {
   readonly clock: HybridClock;
-  readonly clusterTime: ClusterTime;
   readonly version: ClusterVersion;
 }
 
@@ -62,7 +60,6 @@ export function buildClusterState(
   const wallMicros = (): number => env.clock.wallMicros();
   return {
     clock: new HybridClock(wallMicros, identity.highWaterMicros, config.clock.aheadMsMax * 1_000),
-    clusterTime: new ClusterTime(wallMicros),
     version: new ClusterVersion({ env, log, layout, identity, forcedFormat }),
   };
 }
@@ -97,6 +94,7 @@ export function buildMembership(
       }),
       ...approversOf(identity, layout),
       clock,
+      clusterTime: node.clusterTime,
       wanTrafficOf: wanTrafficOf(layout, node.metrics.wan),
       disk: store.load,
       arrivedMs: () => background.arrivedMs,
@@ -117,7 +115,6 @@ export function buildMembership(
     config,
   );
   const { gossip } = peers;
-  node.clusterTime.follow(() => peers.liveness.view().map(({ clockOffsetMicros }) => clockOffsetMicros));
   node.version.follow(peers, generation);
   background.onMeasurement((nowMs) => peers.slow.sample(nowMs));
   return {

@@ -8,6 +8,7 @@ import { ClusterLayout } from '../config/cluster-layout.ts';
 import type { Config } from '../config/config.ts';
 import { parseConfig } from '../config/parse-config.ts';
 import { HybridClock } from '../core/causality/clocks.ts';
+import { ClusterTime } from '../core/causality/cluster-time.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
 import type { Network } from '../env/network.ts';
 import { loadHash64 } from '../env/xxhash.ts';
@@ -70,6 +71,7 @@ class World {
       {
         env,
         network,
+        clusterTime: new ClusterTime(env.clock),
         log: silentLogger(),
         disk: idleDisk,
         clock: new HybridClock(() => env.clock.wallMicros(), 0),

@@ -5,6 +5,7 @@ import { ClusterLayout } from '../config/cluster-layout.ts';
 import type { Config } from '../config/config.ts';
 import { BackgroundWork } from '../context/background-work.ts';
 import type { NodeContext } from '../context/node-context.ts';
+import { ClusterTime } from '../core/causality/cluster-time.ts';
 import { ContextTokens } from '../core/causality/record-codec.ts';
 import { machineOf } from '../core/layout/machines.ts';
 import { crc32 } from '../env/crc32.ts';
@@ -47,6 +48,7 @@ export async function createFoundation(config: Config, overrides: NodeOverrides)
   const base = { self: config.node, config, env, log, metrics, layout };
   return {
     ...base,
+    clusterTime: new ClusterTime(env.clock, config.clock.aheadMsMax * 1_000),
     tracer: overrides.tracer,
     security: securePorts(config, {
       ...base,

@@ -86,7 +86,7 @@ export async function buildTracking(
   { onRead, peers }: Pick<ReplicaTreesDependencies, 'onRead'> & Pick<StrandedWritesDependencies, 'peers'>,
   closingOptions: EpochClosingOptions | undefined,
 ): Promise<Tracking> {
-  const { config, env, log, layout, store, replica } = node;
+  const { config, log, layout, store, replica } = node;
   const { graceMs } = config.tombstones;
   const { identity, tombstones: index } = store;
   const closing = new EpochClosing(
@@ -97,9 +97,9 @@ export async function buildTracking(
   const deps = { ...node, identity, index, runningMs, onError: logFailure(log, 'tombstone tracking') };
   const exchanges = await openExchangeLog({ ...deps, store: store.comparisons }, graceMs);
   identity.running.atLeast(exchanges.latestMs);
-  const wallMicros = (): number => env.clock.wallMicros();
+  const clusterMicros = (): number => node.clusterTime.nowMicros();
   const strandedWrites = new StrandedWrites({ ...node, peers }, graceMs);
-  const tombstones = new TombstonePolicy({ ...deps, exchanges, strandedWrites, wallMicros }, graceMs);
+  const tombstones = new TombstonePolicy({ ...deps, exchanges, strandedWrites, clusterMicros }, graceMs);
   const trees = new ReplicaTrees(
     {
       ...node,

@@ -14,7 +14,6 @@ export interface HiddenTombstonesDependencies {
   /** See `TombstonePolicy`. */
   readonly isAged: (recordKey: Uint8Array, record: Uint8Array) => boolean;
   readonly isCollectable: (place: PlacedKey, record: Uint8Array) => boolean;
-  readonly wallMicros: () => number;
   readonly clusterMicros: () => number;
 }
 
@@ -32,14 +31,8 @@ export class HiddenTombstones {
 
   /** See `WriteRules.isSettled`. It is true before this replica hides the tombstone, because other replicas may hide it first. */
   isSettled({ recordKey }: PlacedKey, { record, bytes }: Held): boolean {
-    const { isAged, wallMicros, clusterMicros } = this.#deps;
-    // The cluster's time is slower to compute, so it only confirms what this node's clock shows.
-    return (
-      isPerishable(record) &&
-      isDead(record, wallMicros()) &&
-      isAged(recordKey, bytes) &&
-      isDead(record, clusterMicros())
-    );
+    const { isAged, clusterMicros } = this.#deps;
+    return isPerishable(record) && isDead(record, clusterMicros()) && isAged(recordKey, bytes);
   }
 
   /** Returns the record to merge `incoming` into. The replica that coordinated a new write may already have removed the tombstone. */

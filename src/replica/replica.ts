@@ -12,12 +12,11 @@ import {
   sameDot,
   withOneEpoch,
 } from '../core/causality/clocks.ts';
-import { timeForRecord } from '../core/causality/cluster-time.ts';
 import { decideRewind, isRewind } from '../core/causality/coordinated-rewind.ts';
 import { decide } from '../core/causality/coordinated-update.ts';
 import { withoutDeadVersions } from '../core/causality/coordinated-write.ts';
 import { isStoredAsCopied } from '../core/causality/copied-record.ts';
-import { hasLiveState, isReclaimed, type VersionedRecord } from '../core/causality/record.ts';
+import { isReclaimed, type VersionedRecord } from '../core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../core/causality/record-codec.ts';
 import { growsLiveData } from '../core/causality/record-growth.ts';
 import { findAttempt, type RequestMemory, receiveRecord } from '../core/causality/request-memory.ts';
@@ -67,8 +66,7 @@ export interface ReplicaDependencies {
   readonly requests: RequestMemory;
   /** Compacts the record's vector clock. See repair/epoch-closing.ts. */
   readonly closeEpochs: (record: VersionedRecord) => VersionedRecord;
-  readonly wallMicros: () => number;
-  /** The wall-clock time, corrected if this node's clock is ahead of the cluster's. See core/causality/cluster-time.ts. */
+  /** See `ClusterTime`. */
   readonly clusterMicros: () => number;
   /** Returns true if the cluster allows CRDT values. */
   readonly hasStates: () => boolean;
@@ -428,15 +426,10 @@ export class Replica {
     { peers, needsMajority = false, attempt, from }: Parameters<Replica['coordinate']>[2],
   ): WriteDecision {
     const local = from ?? held?.record;
-    const wallMicros = this.#deps.wallMicros();
-    const mayEraseState =
-      ('changes' in intent || local?.state !== undefined) && !hasLiveState(local, wallMicros);
     const rules: UpdateRules = {
       bucket: key.bucket,
       own,
-      nowMicros: mayEraseState
-        ? this.#deps.clusterMicros()
-        : timeForRecord(local, wallMicros, this.#deps.clusterMicros),
+      nowMicros: this.#deps.clusterMicros(),
       requests: { memory: this.#deps.requests, recordKey: key.recordKey },
       peers: peers ?? 'unread',
       needsMajority,
@@ -465,7 +458,7 @@ export class Replica {
     before: VersionedRecord | undefined,
   ): 'bucket-full' | undefined {
     if (decision.kind !== 'write' || !this.#deps.isFull(bucket.name)) return undefined;
-    return growsLiveData(before, decision.record, this.#deps.wallMicros()) ? 'bucket-full' : undefined;
+    return growsLiveData(before, decision.record, this.#deps.clusterMicros()) ? 'bucket-full' : undefined;
   }
 }
 

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { partial } from '../../test/support/fakes/partial.ts';
 import type { ClusterLayout } from '../config/cluster-layout.ts';
+import { ClusterTime } from '../core/causality/cluster-time.ts';
 import { encodeRecord } from '../core/causality/record-codec.ts';
 import { type PartitionId, partitionId, replicaId } from '../core/identity.ts';
 import { bucketNameOf, recordKeyOf } from '../core/layout/record-key.ts';
@@ -28,8 +29,9 @@ class World {
   nowMicros = 0;
   readonly errors: unknown[] = [];
   readonly counted = new StoredBytes({
+    clusterTime: new ClusterTime({ monotonicMs: () => 0, wallMicros: () => this.nowMicros }),
     env: partial({
-      clock: { monotonicMs: () => 0, wallMicros: () => this.nowMicros },
+      clock: { monotonicMs: () => 0 },
       timers: new FakeEnv().timers,
     }),
     log: { error: (fields: unknown) => this.errors.push(fields) } as unknown as Logger,

@@ -9,6 +9,7 @@
  */
 
 import type { NodeContext } from '../context/node-context.ts';
+import type { ClusterTime } from '../core/causality/cluster-time.ts';
 import { deathOfEncoded } from '../core/causality/record-death.ts';
 import type { Death } from '../core/crdt/typed-state.ts';
 import type { PartitionId } from '../core/identity.ts';
@@ -22,12 +23,11 @@ import {
 import { isStatusKey } from '../core/linearizable/status-key.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
-import type { Clock } from '../env/env.ts';
 import { logFailure } from '../storage/log-failure.ts';
 import type { RecordStore } from '../storage/stores/record-store.ts';
 import type { RecordPlace } from './record-cache.ts';
 
-export interface StoredBytesDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout'> {
+export interface StoredBytesDependencies extends Pick<NodeContext, 'env' | 'clusterTime' | 'log' | 'layout'> {
   readonly records: Pick<RecordStore, 'bucketEntries'>;
   readonly throttle: Throttle;
 }
@@ -45,7 +45,7 @@ const slotsPerTtl = 1_024;
 /** The slot length for a value whose TTL is unknown (see `Death.ttlMicros`). */
 const slotMicrosDefault = 16 * microsPerSecond;
 /**
- * If the wall clock jumps back by more than this, the bucket is recounted, because expired values may be live
+ * If the cluster's time jumps back by more than this, the bucket is recounted, because expired values may be live
  * again.
  */
 const stepBackMicrosMax = 10 * microsPerSecond;
@@ -78,7 +78,7 @@ export class StoredBytes implements BackgroundService {
 
   /** Applies a new cluster map, which may change the quotas or this node's partitions. */
   layoutChanged(): void {
-    const { env, layout } = this.#deps;
+    const { layout } = this.#deps;
     const quotas = new Map<string, number>();
     for (const { bucket, storedBytes } of layout.map.access?.bucketQuotas ?? [])
       if (storedBytes !== undefined) quotas.set(bucket, storedBytes);
@@ -88,7 +88,8 @@ export class StoredBytes implements BackgroundService {
       const held = ownerClass === undefined ? [] : layout.heldPartitions(ownerClass, layout.self.id);
       const known = this.#buckets.get(name);
       // The total isn't tracked per partition, so the bucket must be recounted when a partition moves off this node.
-      const bucket = known?.isWithin(held) && !known.isStale ? known : new CountedBucket(env.clock);
+      const bucket =
+        known?.isWithin(held) && !known.isStale ? known : new CountedBucket(this.#deps.clusterTime);
       this.#buckets.set(name, bucket);
       bucket.bytesMax = bytesMax;
       bucket.hold(held);
@@ -178,16 +179,16 @@ class CountedBucket {
   /** The partitions whose scan has started or finished. */
   readonly #counted = new Set<PartitionId>();
   readonly #bytes = new ExpiringBytes();
-  readonly #clock: Clock;
+  readonly #time: ClusterTime;
   #held = 0;
 
-  constructor(clock: Clock) {
-    this.#clock = clock;
+  constructor(time: ClusterTime) {
+    this.#time = time;
   }
 
-  /** Whether the count omits values that only seemed expired because the wall clock was ahead. */
+  /** Whether the count omits values that only seemed expired because the cluster's time was ahead. */
   get isStale(): boolean {
-    return this.#bytes.expiredUntilMicros - this.#clock.wallMicros() > stepBackMicrosMax;
+    return this.#bytes.expiredUntilMicros - this.#time.nowMicros() > stepBackMicrosMax;
   }
 
   /** Returns true if all counted partitions are in `partitions`. */
@@ -207,7 +208,7 @@ class CountedBucket {
 
   add(partition: PartitionId, record: Uint8Array, bytes: number): void {
     if (!this.#counted.has(partition)) return;
-    this.#bytes.add(record, bytes, this.#clock.wallMicros());
+    this.#bytes.add(record, bytes, this.#time.nowMicros());
     if (!isDependentRecord(record)) return;
     const count = (this.dependents.get(partition) ?? 0) + Math.sign(bytes);
     if (count === 0) this.dependents.delete(partition);
@@ -216,7 +217,7 @@ class CountedBucket {
 
   /** Estimates the bucket's size across the cluster, counting each key once. */
   bytesOf(partitions: number): number {
-    const total = this.#bytes.total(this.#clock.wallMicros());
+    const total = this.#bytes.total(this.#time.nowMicros());
     return this.#held === 0 ? 0 : Math.max(0, (total * partitions) / this.#held);
   }
 }

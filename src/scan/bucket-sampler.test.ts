@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { partial } from '../../test/support/fakes/partial.ts';
 import type { ClusterLayout } from '../config/cluster-layout.ts';
+import { ClusterTime } from '../core/causality/cluster-time.ts';
 import type { Logger } from '../observe/log.ts';
 import type { StoredEntry } from '../storage/stores/record-store.ts';
 import { BucketSampler } from './bucket-sampler.ts';
@@ -22,6 +23,7 @@ function samplerOf(
   const classes = new Map(buckets.map((bucket) => [bucket, 2]));
   const layout = { self: { id: 'n1' }, partitions: 64, classes, placementFor: () => placement };
   return new BucketSampler({
+    clusterTime: new ClusterTime({ monotonicMs, wallMicros: () => 0 }),
     env: partial({ clock: { monotonicMs, wallMicros: () => 0 }, timers: new FakeEnv().timers }),
     log: console as unknown as Logger,
     layout: layout as unknown as ClusterLayout,

@@ -15,7 +15,7 @@ import { logFailure } from '../storage/log-failure.ts';
 import type { RecordStore, StoredEntry } from '../storage/stores/record-store.ts';
 import { isLiveRead } from './partition-pages.ts';
 
-interface BucketSamplerDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout'> {
+interface BucketSamplerDependencies extends Pick<NodeContext, 'env' | 'clusterTime' | 'log' | 'layout'> {
   readonly records: Pick<RecordStore, 'blocksWithin'>;
   readonly throttle: Throttle;
   readonly storeState: Pick<PartitionStates, 'worstOf'>;
@@ -86,8 +86,8 @@ export class BucketSampler implements BackgroundService {
   }
 
   async #sample(bucket: string, partitions: readonly PartitionId[]): Promise<BucketSample> {
-    const { env, layout, records, throttle } = this.#deps;
-    const tally = new Tally(env.clock.wallMicros());
+    const { layout, records, throttle } = this.#deps;
+    const tally = new Tally(this.#deps.clusterTime.nowMicros());
     const sampleOf = (covered: number): BucketSample => ({
       bucket,
       fraction: covered / layout.partitions,

@@ -28,6 +28,7 @@ export function buildScans(
   const throttle = node.background.throttle('scan');
   const pages = new PartitionPages({
     env,
+    clusterTime: node.clusterTime,
     blocks: (listed, range, expected) => store.records.blocksWithin(listed, range, expected),
     awaitJournal: (request) => node.unfinished.beforePage(request),
     rootsOf: (ownerClass) =>

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { partial } from '../../test/support/fakes/partial.ts';
+import { ClusterTime } from '../core/causality/cluster-time.ts';
 import { nodeId, partitionId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
@@ -18,6 +19,7 @@ test('does not report a partition as empty if it is transferred while its reques
     awaitJournal: () => undefined,
     storeState: { of: () => 'complete' },
     env: new FakeEnv(),
+    clusterTime: new ClusterTime(new FakeEnv().clock),
     // The partition has been dropped before it is read.
     async *blocks() {
       await turn.promise;

@@ -1,6 +1,7 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { ClusterTime } from '../core/causality/cluster-time.ts';
 import { encodeRecord } from '../core/causality/record-codec.ts';
 import { partitionId, replicaId } from '../core/identity.ts';
 import { isInRange } from '../core/layout/key-range.ts';
@@ -42,6 +43,7 @@ test('the hash matches the snapshot, despite concurrent writes', async () => {
     awaitJournal: () => undefined,
     storeState: { of: () => 'complete' },
     env: new FakeEnv(),
+    clusterTime: new ClusterTime(new FakeEnv().clock),
     async *blocks() {
       yield [{ at: 0, entries: [entry(1, Uint8Array.of(1))] }];
       writes++;
@@ -65,6 +67,7 @@ test('a page reports how far it read, including tombstones, and lists corrupt re
     awaitJournal: () => undefined,
     storeState: { of: () => 'complete' },
     env: new FakeEnv(),
+    clusterTime: new ClusterTime(new FakeEnv().clock),
     async *blocks() {
       yield [{ at: 0, entries: stored }];
     },
@@ -88,6 +91,7 @@ test('a full response can end between two partitions or within one', async () =>
     awaitJournal: () => undefined,
     storeState: { of: () => 'complete' },
     env: new FakeEnv(),
+    clusterTime: new ClusterTime(new FakeEnv().clock),
     async *blocks() {
       for (const [at, keys] of held.entries())
         for (const key of keys) yield [{ at, entries: [entry(key, Uint8Array.of(1))] }];
@@ -151,6 +155,7 @@ test('a caller waits only for its own throttled pages, and a request whose deadl
     awaitJournal: () => undefined,
     storeState: { of: () => 'complete' },
     env,
+    clusterTime: new ClusterTime(env.clock),
     async *blocks() {
       begun++;
       yield [{ at: 0, entries: [entry(1, new Uint8Array(valueBytes))] }];
@@ -188,6 +193,7 @@ test('the hash of a group differs if any of its roots does, and is missing if an
       awaitJournal: () => undefined,
       storeState: { of: (_, partition) => (partition === 1 ? 'rebuilding' : 'complete') },
       env: new FakeEnv(),
+      clusterTime: new ClusterTime(new FakeEnv().clock),
       async *blocks() {},
       rootsOf: () => (partition) => {
         const low = roots[partition];

@@ -1,6 +1,7 @@
 /** The replica side of a scan: lists a partition's local records, page by page. */
 
 import { MalformedError } from '../core/binary.ts';
+import type { ClusterTime } from '../core/causality/cluster-time.ts';
 import type { ReplicaFailureReason } from '../core/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
 import { isWithinKeyGroup, type RecordRange } from '../core/layout/key-range.ts';
@@ -101,6 +102,7 @@ export type RootOf = (partition: PartitionId) => TreeHash | undefined;
 
 export interface PartitionPagesDependencies {
   readonly env: Pick<Env, 'clock' | 'rarePath'>;
+  readonly clusterTime: ClusterTime;
   /** See `RecordStore.blocksWithin`. Reads a snapshot taken at the first `next()`. Rejects with EngineError. */
   readonly blocks: (
     partitions: readonly PartitionId[],
@@ -233,7 +235,11 @@ export class PartitionPages {
     // The first `next()` takes the snapshot. The hashes must match it, so nothing may run between these two lines.
     let next = walk.next();
     const hashes = this.#hashes(request);
-    const listed = new PagesInProgress({ ...request, recordsMax }, hashes, env.clock.wallMicros());
+    const listed = new PagesInProgress(
+      { ...request, recordsMax },
+      hashes,
+      this.#deps.clusterTime.nowMicros(),
+    );
     try {
       for (;;) {
         const { done, value } = await next;

@@ -35,6 +35,7 @@ import {
 import { codeText } from '../grpc-server/status-code.ts';
 import { confirmedError, namedKey, UnknownBucketError } from '../key-value/named-key.ts';
 import { fromClient, type OperationDependencies } from '../key-value/operation.ts';
+import { agreedMicros } from '../key-value/request-time.ts';
 import { forTransfer, storedLimits } from '../key-value/stored-limits.ts';
 import { recordOfExport } from './exported-record.ts';
 import { GrowingBuffer } from './growing-buffer.ts';
@@ -352,7 +353,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     if (bucket.conflictPolicy === 'linearizable') {
       await this.#deps.revisions.pass(revisionOfContext({ clock: record.clock, dots: [], writtenAt: 0 }));
       const node = forTransfer(this.#deps);
-      const nowMicros = this.#deps.clusterMicros();
+      const nowMicros = agreedMicros(this.#deps);
       return await importLinearizable({ bucket, recordKey, record, deadlineMs, node, nowMicros });
     }
     const operation = this.#operationOf(checked, deadlineMs);

@@ -28,6 +28,7 @@ import {
   type OperationRun,
 } from '../key-value/operation.ts';
 import { expiryOf, requestIdOf } from '../key-value/request-options.ts';
+import { agreedMicros } from '../key-value/request-time.ts';
 import { storedLimits } from '../key-value/stored-limits.ts';
 import { checkValue } from '../key-value/stored-value.ts';
 import { changesOf } from '../key-value/update-changes.ts';
@@ -130,7 +131,7 @@ function intentOf(
 ): RewindIntent {
   const context = node.tokens.decode(token, recordKey, 'context');
   if (context === undefined) throw invalid('context', 'is required; pass the context of a read of this key');
-  const nowMicros = time === undefined ? node.env.clock.wallMicros() : microsOfTimestamp(time, 'time');
+  const nowMicros = time === undefined ? agreedMicros(node) : microsOfTimestamp(time, 'time');
   if (nowMicros < 0 || nowMicros > timeMicrosMax)
     throw invalid('time', 'must be between the years 1970 and 2112');
   const versions = saved.versions.some((one) => isLive(one, nowMicros)) ? distinctVersions(saved) : [];
@@ -150,7 +151,7 @@ function intentOf(
   const expiresAt = state?.expiry.expiresAt;
   for (const micros of [expiresAt, ...versions.map((one) => one.expiresAt)])
     if (micros !== undefined)
-      expiryOf({ $case: 'expireTime', value: timestampOf(micros) }, bucket, node.env.clock.wallMicros());
+      expiryOf({ $case: 'expireTime', value: timestampOf(micros) }, bucket, node.clusterTime.nowMicros());
   if (state !== undefined && liveSizeOf(state.fields) > node.membersMax) throw tooManyMembers();
   if (counts.length > countsMax) throw tooLarge('counts', counts.length, countsMax, 'items');
   const history = historyOf(saved);

@@ -9,7 +9,7 @@ import type { LinearizableRecord } from '../core/linearizable/linearizable-recor
 import type { RewindRequest } from '../gen/kindred/v1/export.ts';
 import { PutResponse } from '../gen/kindred/v1/kv.ts';
 import { deleteRejection, replaceRejection, tooManyMembers } from '../key-value/linearizable/key-changes.ts';
-import { onLeaderClock, writeChoices } from '../key-value/linearizable/linearizable-options.ts';
+import { writeChoices } from '../key-value/linearizable/linearizable-options.ts';
 import { rejection } from '../key-value/linearizable/linearizable-writes.ts';
 import type { NamedKey } from '../key-value/named-key.ts';
 import type { OperationDependencies, OperationRun } from '../key-value/operation.ts';
@@ -36,13 +36,9 @@ export async function rewindLinearizable(
     condition: ifAbsent ? { kind: 'absent' } : choices.condition,
     mark: isDryRun ? undefined : choices.mark,
     isRetry,
-    change(state, stamp, nowMicros) {
+    change(state, stamp) {
       changed = rewoundValue(state, intent, { bucket: key.bucket, stamp }, node);
-      if (changed instanceof OperationError || isDryRun) return undefined;
-      return {
-        ...changed,
-        expiresAt: changed.expiresAt && onLeaderClock(changed.expiresAt, nowMicros, node),
-      };
+      return changed instanceof OperationError || isDryRun ? undefined : changed;
     },
   });
   const result = await node.keyOperations.execute({ ...operation, encodeForwarded });

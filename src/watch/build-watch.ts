@@ -60,6 +60,7 @@ export function buildChangeFeed(
   const feed: ChangeFeed = new ChangeFeed(
     {
       env,
+      clusterTime: node.clusterTime,
       layout: watchedLayout(layout),
       shown: showRecords(layout, node.records),
       storing: (recordKey) => node.replica.pending.storing(recordKey),

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { passUntil } from '../../test/support/fakes/scripted-replicas.ts';
+import { ClusterTime } from '../core/causality/cluster-time.ts';
 import { nodeId, partitionId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { ChangeFeed, type ChangesQuery, type FoundChanges } from './change-feed.ts';
@@ -42,6 +43,7 @@ function node(logBytes = 64 * 1024, ownLayout = layout) {
   const feed = new ChangeFeed(
     {
       env,
+      clusterTime: new ClusterTime(env.clock),
       layout: ownLayout,
       shown: (recordKey) => {
         const record = records.get(Buffer.from(recordKey).toString());

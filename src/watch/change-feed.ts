@@ -5,6 +5,7 @@
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { Config } from '../config/config.ts';
+import type { ClusterTime } from '../core/causality/cluster-time.ts';
 import { type PartitionId, partitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { yieldToEventLoop } from '../env/async.ts';
@@ -47,6 +48,7 @@ export function showRecords(
 
 export interface ChangeFeedDependencies {
   readonly env: Env;
+  readonly clusterTime: ClusterTime;
   readonly layout: WatchedLayout;
   readonly shown: ShowRecord;
   /** Resolves when the record's newest change has been written to the disk. Returns `undefined` if no write is pending. */
@@ -170,7 +172,7 @@ export class ChangeFeed implements BackgroundService {
   comparedWith({ peer: node, replication: ownerClass, place }: EndedExchange, begunAgoMs: number): void {
     const log = this.#log;
     if (log === undefined) return;
-    const begunAtMicros = Math.round(this.#deps.env.clock.wallMicros() - begunAgoMs * 1_000);
+    const begunAtMicros = Math.round(this.#deps.clusterTime.nowMicros() - begunAgoMs * 1_000);
     const compared = this.#compared.get(ownerClass) ?? new ComparedReplicas();
     this.#compared.set(ownerClass, compared);
     compared.add({ node, begunAtMicros, endedAt: log.end, place });
@@ -192,7 +194,7 @@ export class ChangeFeed implements BackgroundService {
    * replica of its partitions held at that time. Returns 0 if the time is unknown, for example during a membership change.
    */
   knownUntil({ ownerClass, others }: FollowedShare, position: number): number {
-    if (others.size === 0) return position >= (this.#log?.end ?? 0) ? this.#deps.env.clock.wallMicros() : 0;
+    if (others.size === 0) return position >= (this.#log?.end ?? 0) ? this.#deps.clusterTime.nowMicros() : 0;
     return this.#compared.get(ownerClass)?.knownUntil(others, position) ?? 0;
   }
 

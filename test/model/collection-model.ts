@@ -217,7 +217,13 @@ class Model {
       deletableBeforeMs: least(kept.map((each) => settledExchange(each, nowMs, graceMs)?.startedAtMs)),
     };
     const nowMicros = this.#wallMs(node) * 1_000;
-    return rule(death, times, { graceMs, nowMicros, wallMicros: nowMicros, steadyMicros: nowMicros, nowMs });
+    return rule(death, times, {
+      graceMs,
+      nowMicros,
+      clusterMicros: nowMicros,
+      steadyMicros: nowMicros,
+      nowMs,
+    });
   }
 
   #response(node: Node): VersionedRecord | undefined {

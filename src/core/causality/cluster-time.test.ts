@@ -1,16 +1,129 @@
 import { expect, test } from 'vitest';
 import { ClusterTime } from './cluster-time.ts';
 
-test.each<[string, offsetsSeconds: (number | undefined)[], expectedSeconds: number]>([
-  ['a single node uses its own clock', [], 100],
-  ['one of two nodes is not a majority', [-50], 100],
-  ['one slow member changes nothing', [-50, 0], 100],
-  ['members that are down are not counted as behind', [-50, undefined], 100],
-  ['small offsets are ignored', [-0.5, -0.5], 100],
-  ['members that are ahead are ignored', [50, 50], 100],
-  ['a majority that is behind decides', [-50, -40, -60, 0], 60],
-])('%s', (_name, offsetsSeconds, expectedSeconds) => {
-  const time = new ClusterTime(() => 100e6);
-  time.follow(() => offsetsSeconds.map((seconds) => seconds && seconds * 1e6));
-  expect(time.micros).toBe(expectedSeconds * 1e6);
+const hourMs = 3_600_000;
+
+/** A node whose wall clock is wrong by `errorMs`. The true time starts at 0, and the monotonic clock at 500. */
+class Node {
+  trueMs = 0;
+  errorMs: number;
+  sleptMs = 0;
+  isAnyUp = true;
+  readonly time = new ClusterTime(
+    { wallMicros: () => (this.trueMs + this.errorMs) * 1_000, monotonicMs: () => this.#monotonicMs },
+    10_000_000,
+  );
+
+  constructor(errorMs: number, peers: number) {
+    this.errorMs = errorMs;
+    this.follow(Array.from({ length: peers }, (_, peer) => peer));
+  }
+
+  get #monotonicMs(): number {
+    return 500 + this.trueMs - this.sleptMs;
+  }
+
+  follow(peers: readonly number[]): void {
+    this.time.follow({ machines: new Set(peers.map(String)), isAnyUp: () => this.isAnyUp });
+  }
+
+  /** Receives a heartbeat response from each peer whose clock error is given. */
+  hear(errorsMs: readonly (number | undefined)[], eachWayMs = 0): void {
+    const baseMs = this.trueMs - this.#monotonicMs;
+    for (const [peer, errorMs] of errorsMs.entries()) {
+      if (errorMs === undefined) continue;
+      this.time.heard(String(peer), {
+        earliestMicros: (baseMs + errorMs - eachWayMs) * 1_000,
+        latestMicros: (baseMs + errorMs + eachWayMs) * 1_000,
+        ownMicros: (baseMs + this.errorMs) * 1_000,
+      });
+    }
+  }
+
+  /** The error of the cluster's time, and whether it is in doubt. */
+  get reading(): readonly [number, boolean] {
+    return [this.time.nowMicros() / 1_000 - this.trueMs, this.time.isInDoubt];
+  }
+}
+
+test.each<[string, own: number, peers: (number | undefined)[], errorMs: number, isInDoubt: boolean]>([
+  ['a single node uses its own clock', hourMs, [], hourMs, false],
+  ['each of two nodes uses its own clock', hourMs, [0], hourMs, false],
+  ['a fast peer changes nothing', 0, [hourMs, 0], 0, false],
+  ['a slow peer changes nothing', 0, [-hourMs, 0], 0, false],
+  ['a fast node follows the majority', hourMs, [0, 0], 0, false],
+  ['a slow node follows the majority', -hourMs, [0, 0], 0, false],
+  ['a small error is corrected too', 20, [0, 0], 0, false],
+  ['three different clocks give the median', hourMs, [-hourMs, 0], 0, false],
+  ['three of four clocks decide', -hourMs, [0, 0, 0], 0, false],
+  ['three of five clocks decide', hourMs, [0, hourMs, 0, 0], 0, false],
+  ['a node that has just started is in doubt', hourMs, [undefined, undefined], hourMs, true],
+  ['two of three clocks that nearly agree are enough', 0, [5_000, undefined], 0, false],
+  ['the faster of two clocks that disagree is in doubt', hourMs, [0, undefined], 0, true],
+  ['the slower of two clocks that disagree is in doubt', 0, [hourMs, undefined], 0, true],
+  ['two against two are in doubt', hourMs, [hourMs, 0, 0], 0, true],
+])('%s', (_name, own, peers, errorMs, isInDoubt) => {
+  const node = new Node(own, peers.length);
+  node.hear(peers);
+  expect(node.reading).toEqual([errorMs, isInDoubt]);
+});
+
+test('a node that has reached no peer since it started uses its own clock', () => {
+  const node = new Node(hourMs, 2);
+  node.isAnyUp = false;
+  expect(node.reading).toEqual([hourMs, false]);
+});
+
+test('a node keeps the time of the majority while it is cut off, even if its clock goes back', () => {
+  const node = new Node(hourMs, 2);
+  node.hear([0, 0]);
+  node.trueMs += hourMs;
+  expect(node.reading).toEqual([0, false]);
+  node.errorMs = -hourMs;
+  expect(node.reading).toEqual([0, false]);
+});
+
+test('a jump forward is in doubt until the next heartbeat', () => {
+  const node = new Node(0, 2);
+  node.hear([0, 0]);
+  node.errorMs = hourMs;
+  expect(node.reading).toEqual([0, true]);
+  node.hear([0]);
+  expect(node.reading).toEqual([0, false]);
+});
+
+test('a suspended node is in doubt until the next heartbeat', () => {
+  const node = new Node(0, 2);
+  node.hear([0, 0]);
+  node.trueMs = node.sleptMs = hourMs;
+  expect(node.reading).toEqual([-hourMs, true]);
+  node.hear([0]);
+  expect(node.reading).toEqual([0, false]);
+});
+
+test.each([hourMs, -hourMs])('the time follows if all clocks are corrected by %d ms', (errorMs) => {
+  const node = new Node(errorMs, 2);
+  node.hear([errorMs, errorMs]);
+  node.errorMs = 0;
+  node.hear([0]);
+  expect(node.reading).toEqual([0, false]);
+});
+
+test('a slow heartbeat neither overrules a correct clock nor blurs the time', () => {
+  const [right, fast] = [new Node(0, 2), new Node(hourMs, 2)];
+  right.hear([0, 0], 2_000);
+  fast.hear([0, 0]);
+  fast.hear([0, 0], 2_000);
+  expect([right.reading, fast.reading]).toEqual([
+    [0, false],
+    [0, false],
+  ]);
+});
+
+test('a machine that is no longer monitored loses its vote', () => {
+  const node = new Node(0, 3);
+  node.hear([hourMs, hourMs, 0]);
+  node.follow([1, 2]);
+  node.hear([hourMs]);
+  expect(node.reading).toEqual([0, false]);
 });

@@ -1,52 +1,134 @@
 /**
- * The time that decides whether a value has expired. A node whose wall clock is ahead sees live values as expired. A write that acted on
- * that, or on a read through that node, would erase those values on every replica.
+ * The time of every TTL and every read. It is the median of the machines' wall clocks, so one wrong clock changes nothing.
+ *
+ * Each heartbeat bounds a peer's wall clock relative to this node's monotonic clock. Those bounds stay valid when this node's wall
+ * clock jumps, and while the peer is unreachable. A node uses its own clock unless a majority is provably ahead of it or behind it.
  */
 
-import { isExpiredState } from '../crdt/typed-state.ts';
-import { isLive, type VersionedRecord } from './record.ts';
-
-/** Returns the time at which to evaluate a record. The cluster's time is slower to compute, so it only confirms an expiry. */
-export function timeForRecord(
-  record: VersionedRecord | undefined,
-  wallMicros: number,
-  cluster: () => number,
-): number {
-  if (record === undefined) return wallMicros;
-  let looksExpired = isExpiredState(record.state, wallMicros);
-  for (const version of record.versions)
-    looksExpired ||= version.value !== undefined && !isLive(version, wallMicros);
-  return looksExpired ? Math.min(wallMicros, cluster()) : wallMicros;
+interface Clocks {
+  wallMicros(): number;
+  monotonicMs(): number;
 }
 
-/** Smaller offsets are ignored, so that a value that reads as expired is also expired for the next write. */
-const toleranceMicros = 1_000_000;
-
-/**
- * Returns this node's wall-clock time, unless a majority of the members is well behind it. In that case, returns the latest time in
- * that majority. `offsetsMicros` says how far each other member's clock is ahead, or `undefined` if that is unknown.
- */
-function clusterMicros(wallMicros: number, offsetsMicros: readonly (number | undefined)[]): number {
-  const behind = offsetsMicros.map((offset) => offset ?? 0).filter((offset) => offset < -toleranceMicros);
-  const members = offsetsMicros.length + 1;
-  return wallMicros + (behind.sort((a, b) => a - b)[Math.floor(members / 2)] ?? 0);
+/** What a heartbeat shows about a machine's wall clock. Each field is a wall-clock time minus this node's monotonic time. */
+export interface ClockSample {
+  readonly earliestMicros: number;
+  readonly latestMicros: number;
+  /** This node's own wall clock when it sent the heartbeat. */
+  readonly ownMicros: number;
 }
 
-/** Applies `clusterMicros` to the offsets that the heartbeats measure. */
+interface Vote extends ClockSample {
+  readonly atMs: number;
+}
+
+export interface Voters {
+  /** The other machines that this node monitors. */
+  readonly machines: ReadonlySet<string>;
+  /** Returns true if any of them may be up. */
+  readonly isAnyUp: () => boolean;
+}
+
+/** Two clocks drift apart by at most this much in each millisecond. */
+const driftMicrosPerMs = 1;
+
 export class ClusterTime {
-  readonly #wallMicros: () => number;
-  #offsetsMicros: () => readonly (number | undefined)[] = () => [];
+  /**
+   * True if no majority backs the latest result of `nowMicros`. That result is then the earliest plausible time, and calls that depend
+   * on it must be rejected.
+   */
+  isInDoubt = false;
+  readonly #clocks: Clocks;
+  readonly #toleranceMicros: number;
+  readonly #votes = new Map<string, Vote>();
+  #voters: Voters | undefined;
+  #tally: Tally | undefined;
+  #wallMicros = Number.NaN;
+  #nowMicros = 0;
 
-  constructor(wallMicros: () => number) {
+  /** Clocks that no majority can decide between may differ by `toleranceMicros`. */
+  constructor(clocks: Clocks, toleranceMicros: number = Number.POSITIVE_INFINITY) {
+    this.#clocks = clocks;
+    this.#toleranceMicros = toleranceMicros;
+  }
+
+  /** Returns microseconds since 1970. Like a wall clock, the result can go back. It is computed once per tick of the wall clock. */
+  nowMicros(): number {
+    const wallMicros = this.#clocks.wallMicros();
+    if (wallMicros !== this.#wallMicros) this.#compute(wallMicros);
+    return this.#nowMicros;
+  }
+
+  /** Must be called whenever the members change. With fewer than two other machines, no majority can overrule this node's clock. */
+  follow(voters: Voters): void {
+    this.#voters = voters.machines.size < 2 ? undefined : voters;
+    for (const machine of this.#votes.keys()) if (!voters.machines.has(machine)) this.#votes.delete(machine);
+    this.#invalidate();
+  }
+
+  /** The shards of a machine share one clock, so they have one vote. */
+  heard(machine: string, sample: ClockSample): void {
+    if (this.#voters?.machines.has(machine) !== true) return;
+    this.#votes.set(machine, narrowed(this.#votes.get(machine), sample, this.#clocks.monotonicMs()));
+    this.#invalidate();
+  }
+
+  #invalidate(): void {
+    this.#tally = undefined;
+    this.#wallMicros = Number.NaN;
+  }
+
+  #compute(wallMicros: number): void {
     this.#wallMicros = wallMicros;
+    if (this.#voters === undefined || this.#votes.size === 0) {
+      this.#nowMicros = wallMicros;
+      // A node that has been alone since it started trusts its clock, so that it can still serve the weak levels.
+      this.isInDoubt = this.#voters?.isAnyUp() === true;
+      return;
+    }
+    this.#tally ??= tallyOf([...this.#votes.values()]);
+    const { majority, half } = this.#tally;
+    const baseMicros = this.#clocks.monotonicMs() * 1_000;
+    const own = wallMicros - baseMicros;
+    const tolerance = this.#toleranceMicros;
+    const median = Math.min(Math.max(own, majority.earliestMicros), majority.latestMicros);
+    const isSplit = median < half.earliestMicros - tolerance || median > half.latestMicros + tolerance;
+    // Until the next heartbeat, a jump forward looks the same as a suspension, which stops only the monotonic clock.
+    const mayHaveSlept = own > median + tolerance && own > majority.ownMicros + tolerance;
+    const chosen = isSplit ? Math.min(median, half.latestMicros) : median;
+    this.#nowMicros = chosen === own ? wallMicros : Math.floor((baseMicros + chosen) / 1_000) * 1_000;
+    this.isInDoubt = isSplit || mayHaveSlept;
   }
+}
 
-  /** Called once the other members are known. */
-  follow(offsetsMicros: () => readonly (number | undefined)[]): void {
-    this.#offsetsMicros = offsetsMicros;
-  }
+/** Intersects the samples of a steady clock, so that one slow heartbeat doesn't blur the result. */
+function narrowed(known: Vote | undefined, sample: ClockSample, atMs: number): Vote {
+  if (known === undefined) return { ...sample, atMs };
+  const driftMicros = (atMs - known.atMs) * driftMicrosPerMs;
+  const earliestMicros = Math.max(sample.earliestMicros, known.earliestMicros - driftMicros);
+  const latestMicros = Math.min(sample.latestMicros, known.latestMicros + driftMicros);
+  return earliestMicros > latestMicros
+    ? { ...sample, atMs }
+    : { ...sample, earliestMicros, latestMicros, atMs };
+}
 
-  get micros(): number {
-    return clusterMicros(this.#wallMicros(), this.#offsetsMicros());
-  }
+interface Tally {
+  /** A majority of the known clocks is ahead of any earlier time, or behind any later one. */
+  readonly majority: ClockSample;
+  /** The same bounds for half of the clocks. They differ only if the number of clocks is even. */
+  readonly half: ClockSample;
+}
+
+function tallyOf(votes: readonly Vote[]): Tally {
+  const earliest = votes.map(({ earliestMicros }) => earliestMicros).sort((a, b) => b - a);
+  const latest = votes.map(({ latestMicros }) => latestMicros).sort((a, b) => a - b);
+  const own = votes.map(({ ownMicros }) => ownMicros).sort((a, b) => b - a);
+  const clocks = votes.length + 1;
+  const boundsOf = (count: number): ClockSample => ({
+    earliestMicros: earliest[count - 1] ?? Number.NEGATIVE_INFINITY,
+    latestMicros: latest[count - 1] ?? Number.POSITIVE_INFINITY,
+    // This node's own clock is one of the `count`.
+    ownMicros: own[count - 2] ?? Number.POSITIVE_INFINITY,
+  });
+  return { majority: boundsOf(Math.floor(clocks / 2) + 1), half: boundsOf(Math.ceil(clocks / 2)) };
 }

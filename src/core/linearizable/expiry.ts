@@ -10,7 +10,7 @@
 import type { LinearizableRecord } from './linearizable-record.ts';
 
 export interface ExpiryClock {
-  readonly wallMicros: () => number;
+  readonly clusterMicros: () => number;
   /** Returns a lower bound on the age of the record's value. */
   readonly ageMs: (record: LinearizableRecord) => number;
 }
@@ -86,7 +86,7 @@ export function touchTime({ writtenAt }: LinearizableRecord, nowMicros: number):
  */
 export function withRemainingLifetime(record: LinearizableRecord, clock: ExpiryClock): LinearizableRecord {
   if (!expires(record)) return record;
-  const nowMicros = clock.wallMicros();
+  const nowMicros = clock.clusterMicros();
   const measured =
     nowMicros + Math.max(0, Math.ceil(remainingMicros(record, nowMicros, clock.ageMs(record))));
   // Prefer the stored time if both clocks agree. Otherwise, rounding errors would keep a frequently locked key alive.

@@ -50,11 +50,10 @@ export function putValue(
   expiry: WireExpiry,
   bucket: Bucket,
   nowMicros: number,
-  node: OperationDependencies,
 ): ChangedValue {
   // An attached value expires with its lease, so keeping the expiry keeps the attachment.
   const lease = expiry?.$case === 'keepExpiry' ? state.lease : undefined;
-  return { value: content, expiresAt: expiresAt(expiry, bucket, state, nowMicros, node), lease };
+  return { value: content, expiresAt: expiresAt(expiry, bucket, state, nowMicros), lease };
 }
 
 export function updatedValue(
@@ -86,7 +85,7 @@ export function updatedValue(
   return {
     value,
     // An update sets the expiration time only when it creates the value. After that, only Touch can change it.
-    expiresAt: state.value === undefined ? expiresAt(ttl, bucket, state, nowMicros, node) : state.expiresAt,
+    expiresAt: state.value === undefined ? expiresAt(ttl, bucket, state, nowMicros) : state.expiresAt,
     lease: value && state.lease,
   };
 }

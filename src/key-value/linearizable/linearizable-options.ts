@@ -166,35 +166,22 @@ function hasData(value: Uint8Array, data: Uint8Array): boolean {
   return content.kind === 'plain' && equalBytes(Value.decode(content.value).data, data);
 }
 
-interface ClusterClock {
-  readonly clusterMicros: () => number;
-}
-
 /**
- * Converts a caller's expiration time. Replicas count the time from the write to the expiration, which a leader whose clock is ahead
- * must not shorten.
- */
-export function onLeaderClock(micros: number, nowMicros: number, { clusterMicros }: ClusterClock): number {
-  return micros + Math.max(0, nowMicros - clusterMicros());
-}
-
-/**
- * Returns the expiration time of a value that replaces `state`. `nowMicros` must be the time of the write itself, because the wall
- * clock can jump while a request is queued.
+ * Returns the expiration time of a value that replaces `state`. `nowMicros` must be the time of the write itself, because the time
+ * can jump while a request is queued.
  */
 export function expiresAt(
   asked: WireExpiry,
   bucket: Bucket,
   state: LinearizableRecord,
   nowMicros: number,
-  node: ClusterClock,
 ): number | undefined {
   const expiry = expiryOf(asked, bucket, nowMicros);
   switch (expiry.kind) {
     case 'never':
       return undefined;
     case 'at':
-      return asked?.$case === 'expireTime' ? onLeaderClock(expiry.micros, nowMicros, node) : expiry.micros;
+      return expiry.micros;
     case 'keep':
       return state.value === undefined ? undefined : state.expiresAt;
   }

@@ -21,7 +21,7 @@ import { requestSumOf } from '../expiry-sum.ts';
 import { checkWaiterId } from '../locks/lock-leader.ts';
 import type { NamedKey } from '../named-key.ts';
 import { hasRequestId, type OperationRun } from '../operation.ts';
-import { expiryOf } from '../request-options.ts';
+import { expiryFromNow } from '../request-time.ts';
 import { encodeValue } from '../stored-value.ts';
 import { deleteRejection, putRejection, putValue, rewriteRejection } from './key-changes.ts';
 import { bodySum, expiresAt, type WriteChoices, writeChoices } from './linearizable-options.ts';
@@ -37,7 +37,7 @@ export async function putLinearizable(
   if (showsValue(request)) run.requireRead();
   checkWaiterId(request.waiterId ?? '');
   // An invalid expiry is rejected before the request goes to the leader.
-  expiryOf(request.expiry, key.bucket, node.env.clock.wallMicros());
+  expiryFromNow(request.expiry, key.bucket, node);
   const encoded = encodeValue(value);
   // The checksum is only used to recognize retries, so skip it if there is no request ID.
   const { body, otherBody } = requestSumOf(
@@ -50,9 +50,7 @@ export async function putLinearizable(
   let error: OperationError | undefined;
   const change = (state: LinearizableRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
     error = putRejection(state, content, key.bucket, node);
-    return error === undefined
-      ? putValue(state, content, request.expiry, key.bucket, nowMicros, node)
-      : undefined;
+    return error === undefined ? putValue(state, content, request.expiry, key.bucket, nowMicros) : undefined;
   };
   const { condition, mark, isRetry } = choices;
   const operation = run.keyOperation(key, { condition, change, mark, isRetry });
@@ -112,7 +110,7 @@ export async function touchLinearizable(
     if (value === undefined || state.lease !== undefined) return undefined;
     error = rewriteRejection(state, value, node);
     if (error !== undefined) return undefined;
-    return { value, expiresAt: expiresAt(expiry, key.bucket, state, nowMicros, node), keepsRevision: true };
+    return { value, expiresAt: expiresAt(expiry, key.bucket, state, nowMicros), keepsRevision: true };
   };
   const operation = run.keyOperation(key, { ...choices, condition, change });
   if (how.caller.kind === 'client' && condition?.kind === 'revision')

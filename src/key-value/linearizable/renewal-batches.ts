@@ -4,6 +4,7 @@
  */
 
 import type { HybridClock } from '../../core/causality/clocks.ts';
+import type { ClusterTime } from '../../core/causality/cluster-time.ts';
 import type { Env } from '../../env/env.ts';
 import type { TouchRequest } from '../../gen/kindred/v1/kv.ts';
 import type { CommittedReads } from '../../linearizable/committed-reads.ts';
@@ -12,6 +13,7 @@ import type { NamedKey } from '../named-key.ts';
 
 export interface RenewalBatchesDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
+  readonly clusterTime: ClusterTime;
   readonly clock: Pick<HybridClock, 'now'>;
   readonly committedReads: Pick<CommittedReads, 'readLocal'>;
 }
@@ -42,7 +44,7 @@ export class RenewalBatches {
       timeoutMs: deadlineMs - env.clock.monotonicMs(),
       startMs: ((options?.startByMicros ?? Number.POSITIVE_INFINITY) - clock.now) / 1000,
     };
-    const nowMicros = env.clock.wallMicros();
+    const nowMicros = this.#deps.clusterTime.nowMicros();
     if (!mayWait(renewal, local.state, local.ageMs, nowMicros)) return undefined;
     // Batches start at multiples of the interval, so nodes with synchronized clocks also share fsyncs with each other.
     this.#next ??= new Promise((resolve) =>

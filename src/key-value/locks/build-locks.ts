@@ -40,6 +40,7 @@ export function buildLocks(
   };
   const lockQueues: LockQueues = new LockQueues({
     ...shared,
+    clusterTime: node.clusterTime,
     ledKey(recordKey) {
       const key = keyOf(recordKey);
       return key && leaders.of(placeOf(key)).present && key;

@@ -13,7 +13,7 @@ import { LockQueue, pollers, type WaiterCall } from '../core/lock-queue.ts';
 import type { NamedKey } from '../named-key.ts';
 import { isLeaderFailure, keepaliveMs, leaderRead } from './lock-leader.ts';
 
-export interface LockQueuesDependencies extends Pick<NodeContext, 'env' | 'reportIncident'> {
+export interface LockQueuesDependencies extends Pick<NodeContext, 'env' | 'clusterTime' | 'reportIncident'> {
   readonly keyOperations: KeyOperations;
   /** Returns the key with its bucket if this node is the key's leader. */
   readonly ledKey: (recordKey: Uint8Array) => NamedKey | undefined;
@@ -209,8 +209,8 @@ export class LockQueues implements BackgroundService {
   #observe(lock: LedLock, { value, expiresAt }: Pick<LinearizableRecord, 'value' | 'expiresAt'>): void {
     lock.queue.isFree = value === undefined;
     if (expiresAt !== undefined) {
-      // The wall clock only schedules the read. The further it is off, the less often the key is read.
-      const dueInMs = Math.abs(expiresAt - this.#deps.env.clock.wallMicros()) / 1000;
+      // The time only schedules the read. The further it is off, the less often the key is read.
+      const dueInMs = Math.abs(expiresAt - this.#deps.clusterTime.nowMicros()) / 1000;
       lock.readMs = Math.min(lock.readMs, this.#nowMs + dueInMs);
     }
     this.#advance(lock);

@@ -29,7 +29,7 @@ class HotKey {
     const key = this.lead.use('k', () => undefined);
     key.latest ??= { ...none };
     this.#goOn(
-      serveRequest(this.lead, key, request, { wallMicros: () => 1, ageMs: () => 0 }, this.history),
+      serveRequest(this.lead, key, request, { clusterMicros: () => 1, ageMs: () => 0 }, this.history),
       undefined,
     );
   }

@@ -20,7 +20,7 @@ export function* withGreatestAge(
   own: ExpiryClock,
 ): Asking<ExpiryClock | undefined> {
   if (!expires(record)) return own;
-  const nowMicros = own.wallMicros();
+  const nowMicros = own.clusterMicros();
   if (!mayBeOlder(record, nowMicros, own.ageMs(record))) return own;
   // The renewal of a lock that isn't due must not wait for a hung acceptor.
   const isEnough = (shown: readonly ShownState[]): boolean =>

@@ -24,7 +24,7 @@ const shownBy = (acceptor: number, record: LinearizableRecord | undefined): Show
   ...{ acceptor, record, stamp: record?.stamp ?? 0, floor: 0 },
 });
 
-const clockAt = (nowMicros: number, ageMs = 0) => ({ wallMicros: () => nowMicros, ageMs: () => ageMs });
+const clockAt = (nowMicros: number, ageMs = 0) => ({ clusterMicros: () => nowMicros, ageMs: () => ageMs });
 
 /** Simulates the acceptors with scripted responses. Returns the calls that they received, and the outcome. */
 function play(

@@ -248,10 +248,17 @@ export class Heartbeat {
     this.#wasSeenUp ||= response.callerDown !== true;
     const { env, onResponse } = this.#deps;
     const middleMicros = (sent.wallMicros + env.clock.wallMicros()) / 2;
+    // Fall back to the hybrid clock for older releases, which don't send their wall clock.
+    const peerMicros = response.wallClock || response.answeredAt;
     onResponse({
       roundTripMs: env.clock.monotonicMs() - sent.monotonicMs,
-      // Fall back to the hybrid clock for older releases, which don't send their wall clock.
-      clockOffsetMicros: Math.round((response.wallClock || response.answeredAt) - middleMicros),
+      clockOffsetMicros: Math.round(peerMicros - middleMicros),
+      clock: {
+        earliestMicros: peerMicros - this.#respondedMs * 1000,
+        // The peer's reading is rounded down to a millisecond.
+        latestMicros: peerMicros + 1000 - sent.monotonicMs * 1000,
+        ownMicros: sent.wallMicros - sent.monotonicMs * 1000,
+      },
       // The hybrid clock adopts this time, so it must be a lower bound. An estimate would put it ahead of a peer that receives late.
       hybridOffsetMicros: response.answeredAt - env.clock.wallMicros(),
       regular: sent.regular,

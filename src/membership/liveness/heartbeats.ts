@@ -16,7 +16,7 @@ import { HeartbeatServer } from './heartbeat-server.ts';
 import type { AccrualLiveness } from './liveness.ts';
 
 export interface HeartbeatsDependencies
-  extends Pick<NodeContext, 'env' | 'layout'>,
+  extends Pick<NodeContext, 'env' | 'layout' | 'clusterTime'>,
     Pick<HeartbeatDependencies, 'network' | 'hello'>,
     Required<
       Pick<
@@ -104,7 +104,14 @@ export class Heartbeats {
 
   /** Starts and stops heartbeats to match the detector's monitored peers and their current addresses. */
   follow(): void {
-    const { layout, detector } = this.#deps;
+    const { layout, detector, clusterTime } = this.#deps;
+    const voters = layout.others.filter(
+      (member) => detector.watched.has(member.id) && machineOf(member) !== machineOf(layout.self),
+    );
+    clusterTime.follow({
+      machines: new Set(voters.map(machineOf)),
+      isAnyUp: () => voters.some(({ id }) => detector.isUp(id)),
+    });
     for (const [node, { member, heartbeat }] of [...this.#listening]) {
       if (detector.watched.has(node) && hasSameAddress(member, layout)) continue;
       this.#listening.delete(node);
@@ -183,7 +190,8 @@ export class Heartbeats {
     return this.#marks.of(node);
   }
 
-  #heartbeatTo({ id, host, peerPort }: MemberConfig): Heartbeat {
+  #heartbeatTo(member: MemberConfig): Heartbeat {
+    const { id, host, peerPort } = member;
     const { env, network, hello, clock, detector, onSetBack, onOutdated, onCopy } = this.#deps;
     const { peers, heartbeat, failureDetector } = this.#config;
     return new Heartbeat(
@@ -199,6 +207,7 @@ export class Heartbeats {
         onOutdated,
         onCopy,
         onResponse: (sample) => {
+          this.#deps.clusterTime.heard(machineOf(member), sample.clock);
           detector.heartbeatResponded(id, sample);
           if (clock.observe(env.clock.wallMicros() + sample.hybridOffsetMicros)) this.#farAhead.delete(id);
           else this.#farAhead.add(id);

@@ -4,6 +4,7 @@
  */
 
 import { assert } from '../../core/assert.ts';
+import type { ClockSample } from '../../core/causality/cluster-time.ts';
 import type { Env, Timer } from '../../env/env.ts';
 import {
   type DetectorAction,
@@ -36,6 +37,7 @@ export interface HeartbeatSample {
   readonly roundTripMs: number;
   /** How far the peer's wall clock is ahead of this node's. */
   readonly clockOffsetMicros: number;
+  readonly clock: ClockSample;
   /** How far the peer's hybrid clock is ahead of this node's wall clock. */
   readonly hybridOffsetMicros: number;
   /** True for a periodic heartbeat. Phi is computed only from the intervals between periodic heartbeats. */
@@ -183,7 +185,7 @@ export class AccrualLiveness {
     return measured && Math.floor(measured.monotonicOffsetMicros + this.#nowMs * 1000);
   }
 
-  heartbeatResponded(node: string, sample: Omit<HeartbeatSample, 'hybridOffsetMicros'>): void {
+  heartbeatResponded(node: string, sample: Omit<HeartbeatSample, 'hybridOffsetMicros' | 'clock'>): void {
     if (!this.#detector.watched.has(node)) return;
     const { clockOffsetMicros, roundTripMs } = sample;
     const measured = this.#measured.get(node);

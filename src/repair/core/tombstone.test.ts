@@ -77,7 +77,13 @@ const all: TombstoneTimes = {
   collectableBeforeMs: 101,
   deletableBeforeMs: 101,
 };
-const rules = { graceMs, nowMicros: 6_000_001, wallMicros: 3_000_000, steadyMicros: 3_000_000, nowMs: 1_100 };
+const rules = {
+  graceMs,
+  nowMicros: 6_000_001,
+  clusterMicros: 3_000_000,
+  steadyMicros: 3_000_000,
+  nowMs: 1_100,
+};
 
 test('all conditions hold', () => {
   expect(isAged(deletion, rules)).toBe(true);

@@ -44,7 +44,7 @@ export interface TombstoneRules {
   readonly graceMs: number;
   /** The hybrid clock. */
   readonly nowMicros: number;
-  readonly wallMicros: number;
+  readonly clusterMicros: number;
   /** The wall-clock time, ignoring recent forward jumps (steady-clock.ts). */
   readonly steadyMicros: number;
   /** This store's running time. */
@@ -54,10 +54,10 @@ export interface TombstoneRules {
 const microsPerMs = 1_000;
 
 /** Whether the record has been dead for longer than the grace period. */
-export function isAged(death: Death, { graceMs, nowMicros, wallMicros }: TombstoneRules): boolean {
+export function isAged(death: Death, { graceMs, nowMicros, clusterMicros }: TombstoneRules): boolean {
   const graceMicros = graceMs * microsPerMs;
   if (nowMicros - death.deadSinceMicros <= graceMicros) return false;
-  return death.expiresAtMicros === 0 || wallMicros - death.expiresAtMicros > graceMicros;
+  return death.expiresAtMicros === 0 || clusterMicros - death.expiresAtMicros > graceMicros;
 }
 
 /**

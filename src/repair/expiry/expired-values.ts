@@ -23,7 +23,8 @@ import type { PlacedKey, Replica } from '../../replica/replica.ts';
 import type { ExpiryEntry } from '../../storage/stores/expiry-store.ts';
 import type { TombstonePolicy } from '../tombstones/tombstone-policy.ts';
 
-export interface ExpiredValuesDependencies extends Pick<NodeContext, 'self' | 'env' | 'layout' | 'store'> {
+export interface ExpiredValuesDependencies
+  extends Pick<NodeContext, 'self' | 'env' | 'clusterTime' | 'layout' | 'store'> {
   readonly replica: Pick<Replica, 'pending'>;
   readonly records: Pick<PlacedRecords, 'place'>;
   readonly peers: Pick<Peers, 'isUp'>;
@@ -101,10 +102,11 @@ export class ExpiredValues {
 
   /** The leader uses the greatest age of a linearizable value, so only the replica that knows that age needs to ask again. */
   #hasHeldLongEnough(place: PlacedKey, bytes: Uint8Array): boolean {
-    const { env, tombstones } = this.#deps;
+    const { tombstones } = this.#deps;
     const record = decodeLinearizableRecord(bytes);
     return (
-      expires(record) && remainingMicros(record, env.clock.wallMicros(), tombstones.ageMs(place, bytes)) <= 0
+      expires(record) &&
+      remainingMicros(record, this.#deps.clusterTime.nowMicros(), tombstones.ageMs(place, bytes)) <= 0
     );
   }
 

@@ -12,7 +12,7 @@ import { forEachConcurrently, sleep, yieldToEventLoop } from '../../env/async.ts
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { ExpiryEntry, ExpiryStore } from '../../storage/stores/expiry-store.ts';
 
-export interface ExpirySweepDependencies extends Pick<NodeContext, 'env'> {
+export interface ExpirySweepDependencies extends Pick<NodeContext, 'env' | 'clusterTime'> {
   readonly index: ExpiryStore;
   /** Returns the time that a majority of the clocks has reached, or `undefined` if that is unknown. */
   readonly confirmedMicros: () => number | undefined;
@@ -43,7 +43,7 @@ export class ExpirySweep implements BackgroundService {
   constructor(dependencies: ExpirySweepDependencies) {
     this.#deps = dependencies;
     this.#tasks = new TaskGroup(dependencies.env.timers, dependencies.onError);
-    this.#swept = this.#wallSecond;
+    this.#swept = this.#nowSecond;
     this.#next = this.#swept + 1;
     this.#leave(0, this.#swept);
   }
@@ -75,11 +75,11 @@ export class ExpirySweep implements BackgroundService {
   }
 
   async #sweep(): Promise<void> {
-    const wallSecond = this.#wallSecond;
-    if (wallSecond < this.#swept) {
+    const nowSecond = this.#nowSecond;
+    if (nowSecond < this.#swept) {
       // The clock was set back.
-      this.#swept = wallSecond;
-      this.#next = Math.min(this.#next, wallSecond + 1);
+      this.#swept = nowSecond;
+      this.#next = Math.min(this.#next, nowSecond + 1);
     }
     const first = this.#next;
     const last = this.#dueSecondFrom(first);
@@ -131,12 +131,12 @@ export class ExpirySweep implements BackgroundService {
     return count;
   }
 
-  /** Returns the last second that both this node's clock and the cluster's have reached, unless it precedes `first`. */
+  /** Returns the last second that both the cluster's time and the confirmed time have reached, unless it precedes `first`. */
   #dueSecondFrom(first: number): number | undefined {
-    const wallSecond = this.#wallSecond;
-    const confirmedMicros = wallSecond < first ? undefined : this.#deps.confirmedMicros();
+    const nowSecond = this.#nowSecond;
+    const confirmedMicros = nowSecond < first ? undefined : this.#deps.confirmedMicros();
     if (confirmedMicros === undefined) return undefined;
-    const second = Math.min(wallSecond, Math.floor(confirmedMicros / 1e6));
+    const second = Math.min(nowSecond, Math.floor(confirmedMicros / 1e6));
     return second < first ? undefined : second;
   }
 
@@ -145,7 +145,7 @@ export class ExpirySweep implements BackgroundService {
     this.#left = { first: Math.min(first, left.first), last: Math.max(last, left.last) };
   }
 
-  get #wallSecond(): number {
-    return Math.floor(this.#deps.env.clock.wallMicros() / 1e6);
+  get #nowSecond(): number {
+    return Math.floor(this.#deps.clusterTime.nowMicros() / 1e6);
   }
 }

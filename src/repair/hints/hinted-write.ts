@@ -26,7 +26,7 @@ import { EngineError } from '../../storage/engine.ts';
 import type { HintOutcome, HintStore } from '../../storage/stores/hint-store.ts';
 import { isLeaving, isResident } from '../core/hint.ts';
 
-export interface HintedWriterDependencies extends Pick<NodeContext, 'env' | 'layout'> {
+export interface HintedWriterDependencies extends Pick<NodeContext, 'env' | 'clusterTime' | 'layout'> {
   readonly hints: HintStore;
   readonly identity: OwnReplica & { readonly epochsLeft: number; ensureEpochs(): Promise<void> };
   readonly clock: HybridClock;
@@ -70,7 +70,7 @@ export class HintedWriter {
     intent: ClientIntent,
     mayBegin: () => boolean,
   ): Promise<HintedWrite> {
-    const { identity, clock, env, layout } = this.#deps;
+    const { identity, clock, layout } = this.#deps;
     let begun = false;
     try {
       while (identity.epochsLeft === 0) await identity.ensureEpochs();
@@ -85,7 +85,7 @@ export class HintedWriter {
           epochFloor: complete ? identity.epochFloor : Number.POSITIVE_INFINITY,
           nextEpoch: () => identity.nextEpoch(),
         },
-        nowMicros: env.clock.wallMicros(),
+        nowMicros: this.#deps.clusterTime.nowMicros(),
         tick: (after) => clock.tick(after),
         peers: 'unreachable',
         membersMax: this.#options.membersMax,

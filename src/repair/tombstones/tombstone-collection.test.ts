@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { partial } from '../../../test/support/fakes/partial.ts';
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import { ClusterTime } from '../../core/causality/cluster-time.ts';
 import { partitionId } from '../../core/identity.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import type { IndexedTombstone } from '../../storage/stores/tombstone-store.ts';
@@ -21,6 +22,7 @@ test('a scan reads records that are due or overdue, and charges the throttle for
   const collection = new TombstoneCollection(
     {
       env: systemEnv(),
+      clusterTime: new ClusterTime(systemEnv().clock),
       index: {
         partitions: async () => [partitionId(1)],
         takeChanges: async () => new Map(),

@@ -25,7 +25,7 @@ import type { ExchangeLog } from '../anti-entropy/exchange-log.ts';
 import { CollectionSchedule } from '../core/collection-schedule.ts';
 import type { TombstonePolicy } from './tombstone-policy.ts';
 
-export interface TombstoneCollectionDependencies extends Pick<NodeContext, 'env' | 'layout'> {
+export interface TombstoneCollectionDependencies extends Pick<NodeContext, 'env' | 'clusterTime' | 'layout'> {
   readonly replica: Replica;
   readonly records: PlacedRecords;
   /**
@@ -217,12 +217,12 @@ export class TombstoneCollection implements BackgroundService {
     bytes: Uint8Array,
     arrivedAtMs: number,
   ): Promise<number | 'removed'> {
-    const { env, policy, runningMs, collectLinearizable } = this.#deps;
+    const { policy, runningMs, collectLinearizable } = this.#deps;
     if (!mayGo(bytes)) return await this.#unindex(place);
     const record = decodeLinearizableRecord(bytes);
     const nowMs = runningMs();
     const leftMicros = expires(record)
-      ? remainingMicros(record, env.clock.wallMicros(), nowMs - arrivedAtMs)
+      ? remainingMicros(record, this.#deps.clusterTime.nowMicros(), nowMs - arrivedAtMs)
       : 0;
     if (leftMicros <= 0) await collectLinearizable(place, policy.isForgettable(place, bytes));
     return nowMs + leftMicros / 1_000;

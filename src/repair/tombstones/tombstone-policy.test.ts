@@ -31,7 +31,7 @@ function policyWith(dependencies: object, layout: object = {}): TombstonePolicy 
     identity: { replicaId: self },
     strandedWrites: { mayPrecede: () => false },
     clock: { now: 1e12 },
-    wallMicros: () => 1e12,
+    clusterMicros: () => 1e12,
     runningMs: () => 0,
     ...dependencies,
   };
@@ -238,7 +238,7 @@ describe('a value with a TTL of 60 s that was written while the hybrid clock was
       exchanges: { of: () => compared },
       index: { arrivedAtMs: () => 1 },
       runningMs: () => now.runningMs,
-      wallMicros: () => now.wallMs * 1_000,
+      clusterMicros: () => now.wallMs * 1_000,
     });
     return (runningMs, wallMs = runningMs) => {
       now = { runningMs, wallMs };

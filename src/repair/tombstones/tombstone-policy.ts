@@ -51,7 +51,7 @@ export interface TombstonePolicyDependencies
   readonly strandedWrites: Pick<StrandedWrites, 'mayPrecede'>;
   readonly replica: { isPending(recordKey: Uint8Array): boolean };
   readonly clock: Pick<HybridClock, 'now'>;
-  readonly wallMicros: () => number;
+  readonly clusterMicros: () => number;
 }
 
 export interface CheckedPlace {
@@ -102,7 +102,7 @@ export class TombstonePolicy {
     this.#deps = dependencies;
     this.#graceMs = graceMs;
     this.#steady = new SteadyClock(graceMs);
-    this.#steady.observe(dependencies.wallMicros(), dependencies.runningMs());
+    this.#steady.observe(dependencies.clusterMicros(), dependencies.runningMs());
     this.#bucketNames = new Set(dependencies.layout.buckets.keys());
   }
 
@@ -280,9 +280,9 @@ export class TombstonePolicy {
   }
 
   #arrived(partition: PartitionId, recordKey: Uint8Array, digest: Uint8Array, keptMs?: number): void {
-    const { index, wallMicros, runningMs, onError } = this.#deps;
+    const { index, clusterMicros, runningMs, onError } = this.#deps;
     const atMs = runningMs();
-    this.#steady.observe(wallMicros(), atMs);
+    this.#steady.observe(clusterMicros(), atMs);
     if (this.#arriving.size >= this.#checkAt) this.#dropStored();
     const name = nameOf(recordKey);
     const arrivedAtMs = keptMs ?? atMs;
@@ -325,10 +325,10 @@ export class TombstonePolicy {
 
   #rules(): TombstoneRules {
     const { clock, runningMs } = this.#deps;
-    const wallMicros = this.#deps.wallMicros();
+    const clusterMicros = this.#deps.clusterMicros();
     const nowMs = runningMs();
-    const steadyMicros = this.#steady.observe(wallMicros, nowMs);
-    return { graceMs: this.#graceMs, nowMicros: clock.now, wallMicros, steadyMicros, nowMs };
+    const steadyMicros = this.#steady.observe(clusterMicros, nowMs);
+    return { graceMs: this.#graceMs, nowMicros: clock.now, clusterMicros, steadyMicros, nowMs };
   }
 
   #times(place: CheckedPlace, digest: Uint8Array): TombstoneTimes & ReplicasCompared {

@@ -24,6 +24,7 @@ import { StatusError } from '../../grpc-server/status.ts';
 import type { ForwardedOperations } from '../../key-value/forwarded-operation.ts';
 import type { OperationDependencies } from '../../key-value/operation.ts';
 import { levelMessage } from '../../key-value/request-options.ts';
+import { agreedMicros } from '../../key-value/request-time.ts';
 import { OperationFailedError, type OperationRun, slowerThrottle } from '../../repair/operations.ts';
 import type { FoundKey } from '../partition-scan.ts';
 import { scanStart } from '../range-scan.ts';
@@ -76,6 +77,7 @@ export function deleteRangeOf(
       'whole_bucket',
       `must be true to delete every key in bucket "${named.bucket.name}"; to delete fewer keys, set a group, prefix, start or end`,
     );
+  agreedMicros(node);
   const { dryRun, writtenBefore, keysPerSecondMax, local } = request;
   const { copies, conflictPolicy } = named.bucket;
   return {
@@ -198,7 +200,7 @@ class RangeDeletion {
     if (!this.#listsExpired || found.kind === 'read') return listed;
     if (listed.state === GetResponse_State.STATE_ABSENT) return undefined;
     const end = listed.versions[0]?.expireTime;
-    if (end === undefined || microsOfTimestamp(end, '') > this.#deps.node.env.clock.wallMicros())
+    if (end === undefined || microsOfTimestamp(end, '') > this.#deps.node.clusterTime.nowMicros())
       return listed;
     await this.#deps.throttle.take(1, found.recordKey.length);
     try {

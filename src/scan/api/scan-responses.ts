@@ -49,7 +49,7 @@ export class ScanResponses {
     if (this.#bucket.conflictPolicy === 'linearizable') return false;
     if (found.kind === 'read') return found.read.state === GetResponse_State.STATE_CONFLICT;
     try {
-      return hasSiblings(decodeRecord(found.record as Uint8Array, crc32), this.#node.env.clock.wallMicros());
+      return hasSiblings(decodeRecord(found.record as Uint8Array, crc32), this.#node.clusterTime.nowMicros());
     } catch (error) {
       if (!(error instanceof MalformedError)) throw error;
       return this.#get(found.recordKey).then(({ state }) => state === GetResponse_State.STATE_CONFLICT);
@@ -64,7 +64,7 @@ export class ScanResponses {
 
   /** Builds the response for a record that all replicas agree on. Throws MalformedError. */
   #responseOf(recordKey: Uint8Array, record: Uint8Array): GetResponse {
-    const { tokens, env } = this.#node;
+    const { tokens } = this.#node;
     const omitData = this.#options?.omitData ?? false;
     if (this.#bucket.conflictPolicy === 'linearizable') {
       const state = decodeLinearizableRecord(record, crc32);
@@ -73,7 +73,7 @@ export class ScanResponses {
       return { ...getResponseOf(shownRecord(state), undefined, view, tokens), revision: state.revision };
     }
     const onConflict = conflictModeOf(this.#options?.onConflict ?? 0);
-    const view = { recordKey, nowMicros: env.clock.wallMicros(), onConflict, omitData };
+    const view = { recordKey, nowMicros: this.#node.clusterTime.nowMicros(), onConflict, omitData };
     return getResponseOf(decodeRecord(record, crc32), undefined, view, tokens);
   }
 

@@ -18,6 +18,7 @@ import { conflictModeOf } from '../../key-value/get.ts';
 import { checkReadOptions } from '../../key-value/linearizable/linearizable-options.ts';
 import type { OperationDependencies } from '../../key-value/operation.ts';
 import { choiceOf, strengthOf } from '../../key-value/request-options.ts';
+import { agreedMicros } from '../../key-value/request-time.ts';
 import type { FoundKey } from '../partition-scan.ts';
 import { type NamedRange, namedRange } from './named-range.ts';
 import { ScanResponses } from './scan-responses.ts';
@@ -64,6 +65,7 @@ function scanOf(
   const named = content === 'groups' ? groupsOnly(request, keys) : directed(keys, request.reverse);
   const { bucket } = named;
   checkOptions(options);
+  agreedMicros(node);
   const isLinearizable = bucket.conflictPolicy === 'linearizable';
   if (isLinearizable) checkReadOptions(options, noBytes, node.tokens);
   const target = ScanRequest.create({

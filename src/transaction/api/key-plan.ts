@@ -25,7 +25,8 @@ import { putRejection, putValue, updatedValue } from '../../key-value/linearizab
 import { conditionOf } from '../../key-value/linearizable/linearizable-options.ts';
 import { type NamedKey, namedKey } from '../../key-value/named-key.ts';
 import type { OperationDependencies } from '../../key-value/operation.ts';
-import { expiryOf, requireUpgrade } from '../../key-value/request-options.ts';
+import { requireUpgrade } from '../../key-value/request-options.ts';
+import { expiryFromNow } from '../../key-value/request-time.ts';
 import { checkValue, encodeValue } from '../../key-value/stored-value.ts';
 import { changesOf, pathOf } from '../../key-value/update-changes.ts';
 import { type ChangedValue, holds } from '../../linearizable/core/key-request.ts';
@@ -253,13 +254,13 @@ function putOf(
   checkValue(value, bucket.valueBytesMax, node.limits);
   if (lease !== undefined && expiry !== undefined)
     throw invalid('expiry', 'cannot be combined with a lease, because the value expires with the lease');
-  expiryOf(expiry, bucket, node.env.clock.wallMicros());
+  expiryFromNow(expiry, bucket, node);
   requireUpgrade({ expiry }, bucket, node);
   const content = encodeContent({ kind: 'plain', value: encodeValue(value) });
   return (state, _stamp, nowMicros) =>
     putRejection(state, content, bucket, node) ??
     (lease === undefined
-      ? putValue(state, content, expiry, bucket, nowMicros, node)
+      ? putValue(state, content, expiry, bucket, nowMicros)
       : { value: content, expiresAt: undefined, lease });
 }
 
@@ -269,7 +270,7 @@ function updateOf(request: UpdateRequest, bucket: Bucket, node: OperationDepende
   forbid(`changes[${total}].running_total`, total >= 0, 'use count');
   const changes = changesOf(request.changes, bucket, node.limits);
   const ttl = request.ttl && ({ $case: 'ttl', value: request.ttl } as const);
-  expiryOf(ttl, bucket, node.env.clock.wallMicros());
+  expiryFromNow(ttl, bucket, node);
   return (state, stamp, nowMicros) => {
     const changed = updatedValue(state, { changes, ttl }, { bucket, stamp, nowMicros }, node);
     assert(typeof changed !== 'string', 'a transaction has no running totals');

@@ -1,5 +1,6 @@
 /** The transactions that wait at their leader for a lane's next journal entry. Those that share a key get it in the order of arrival. */
 
+import type { ClusterTime } from '../../core/causality/cluster-time.ts';
 import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import type { Timer } from '../../env/env.ts';
 import { readRequest } from '../../linearizable/core/key-request.ts';
@@ -12,6 +13,7 @@ import type { EntryWriter, EntryWriterDependencies, UsedKey } from './entry-writ
 
 export interface EntryQueueDependencies
   extends Pick<EntryWriterDependencies, 'env' | 'layout' | 'partitionRegions'> {
+  readonly clusterTime: ClusterTime;
   readonly writer: EntryWriter;
   readonly blocked: Pick<KeyLocks, 'isHeld'>;
 }
@@ -73,7 +75,7 @@ export class EntryQueue {
 
   readonly #gather = (): void => {
     const { clock, timers } = this.#deps.env;
-    const [nowMs, nowMicros] = [clock.monotonicMs(), clock.wallMicros()];
+    const [nowMs, nowMicros] = [clock.monotonicMs(), this.#deps.clusterTime.nowMicros()];
     const entries = new Map<string, { readonly entry: StagedEntry<UsedKey>; readonly members: Waiting[] }>();
     const [wanted, reserved] = [new Set<LedKey>(), new Map<LedKey, UsedKey>()];
     this.#isPlanned = false;

@@ -6,8 +6,8 @@ import { deathOfEncoded } from '../../core/causality/record-death.ts';
  * Returns true if an encoded record had values, and all of them have expired. Its tombstone stays on disk for the grace
  * period, so a bucket with a short TTL holds far more of them than live keys. Throws MalformedError.
  */
-export function isExpiredRecord(bytes: Uint8Array, wallMicros: number): boolean {
+export function isExpiredRecord(bytes: Uint8Array, nowMicros: number): boolean {
   const expiresAtMicros = deathOfEncoded(bytes)?.expiresAtMicros;
   if (expiresAtMicros === 0) return decodeRecord(bytes).versions.some(isReclaimed);
-  return expiresAtMicros !== undefined && expiresAtMicros <= wallMicros;
+  return expiresAtMicros !== undefined && expiresAtMicros <= nowMicros;
 }

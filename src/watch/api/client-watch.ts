@@ -26,7 +26,7 @@ import { ExpiryEvents } from './expiry-events.ts';
 import { isLinearizable, type SharedReads } from './shared-reads.ts';
 import type { PacedTransfer, WatchQuotas } from './watch-quota.ts';
 
-export interface ClientWatchDependencies extends Pick<NodeContext, 'env' | 'tokens'> {
+export interface ClientWatchDependencies extends Pick<NodeContext, 'env' | 'clusterTime' | 'tokens'> {
   readonly hub: WatchHub;
   readonly watchTokens: WatchTokens;
   readonly reads: SharedReads;
@@ -277,10 +277,10 @@ export class ClientWatch implements Watcher, MemoryHolder, OpenStream {
   }
 
   #stateOf({ key, record }: RangeEntry): KeyState {
-    const { env, tokens } = this.#deps;
+    const { tokens } = this.#deps;
     const view = {
       recordKey: key,
-      nowMicros: env.clock.wallMicros(),
+      nowMicros: this.#deps.clusterTime.nowMicros(),
       onConflict: 'return-all',
       omitData: this.#omitData,
     } as const;

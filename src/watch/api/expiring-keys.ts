@@ -8,6 +8,7 @@
  */
 
 import { status } from '@grpc/grpc-js';
+import type { ClusterTime } from '../../core/causality/cluster-time.ts';
 import { grouped } from '../../core/failure.ts';
 import type { Lease, LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import type { Env } from '../../env/env.ts';
@@ -21,6 +22,7 @@ import { unlessFailed } from './watched-reads.ts';
 
 export interface ExpiringKeysDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
+  readonly clusterTime: ClusterTime;
   /** What the node's watches track in all buckets. A state counts `stateCost` for its first watch, and 1 for each further watch. */
   readonly total: { cost: number };
   readonly read: (recordKey: Uint8Array) => Promise<GetResponse>;
@@ -236,10 +238,12 @@ export class ExpiringKeys {
 
   /** Returns `undefined` if the key has expired. */
   #nextReadMs(state: ExpiringState, current: GetResponse): number | undefined {
-    const { clock } = this.#deps.env;
+    const { clusterTime } = this.#deps;
     if (current.state === GetResponse_State.STATE_ABSENT)
       // The read can miss a live value that only the followed replica has.
-      return current.revision === undefined && clock.wallMicros() / 1000 < state.dueMs ? retryMs : undefined;
+      return current.revision === undefined && clusterTime.nowMicros() / 1000 < state.dueMs
+        ? retryMs
+        : undefined;
     return this.#aliveDelayMs(state, this.#delayMs(expiresAtMs(current), writtenAtMs(current)));
   }
 
@@ -263,8 +267,8 @@ export class ExpiringKeys {
   /** Returns `undefined` if the key is absent or has a value that never expires. */
   #delayMs(dueMs: number, writtenMs: number): number | undefined {
     if (!Number.isFinite(dueMs)) return undefined;
-    // If this node's clock is behind the writer's, still wait no longer than the value's whole lifetime.
-    const nowMs = Math.max(this.#deps.env.clock.wallMicros() / 1000, writtenMs);
+    // If the time is behind the writer's, still wait no longer than the value's whole lifetime.
+    const nowMs = Math.max(this.#deps.clusterTime.nowMicros() / 1000, writtenMs);
     return Math.min(delayMsMax, Math.max(0, Math.ceil(dueMs - nowMs)) + marginMs);
   }
 }

@@ -2,6 +2,7 @@ import { status } from '@grpc/grpc-js';
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import { passUntil } from '../../../test/support/fakes/scripted-replicas.ts';
+import { ClusterTime } from '../../core/causality/cluster-time.ts';
 import { OperationError } from '../../core/failure.ts';
 import { GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import {
@@ -21,7 +22,13 @@ const absent = async () => GetResponse.create({ state: GetResponse_State.STATE_A
 function watching(count: number, read: ExpiringKeysDependencies['read'] = absent) {
   const env = new FakeEnv();
   const total = { cost: count * stateCost };
-  const keys = new ExpiringKeys({ env, total, read, peek: () => Promise.resolve(undefined) });
+  const keys = new ExpiringKeys({
+    env,
+    clusterTime: new ClusterTime(env.clock),
+    total,
+    read,
+    peek: () => Promise.resolve(undefined),
+  });
   /** Adds a watch whose client has stopped reading. */
   const watch = () => {
     const queued: (() => readonly ExpiringState[])[] = [];

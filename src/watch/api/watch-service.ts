@@ -10,6 +10,7 @@ import { type WatchRequest, WatchServiceDefinition } from '../../gen/kindred/v1/
 import { type Service, service } from '../../grpc-server/service.ts';
 import { type KeyLimits, namedKey } from '../../key-value/named-key.ts';
 import { levelOf } from '../../key-value/request-options.ts';
+import { agreedMicros } from '../../key-value/request-time.ts';
 import type { GuardedStream, GuardedStreams } from '../../membership/stream-guard.ts';
 import { namedRange } from '../../scan/api/named-range.ts';
 import type { WatchTokens } from '../core/resume-point.ts';
@@ -69,6 +70,7 @@ export function watchService(dependencies: WatchServiceDependencies, options: Wa
           resumeToken.length === 0 ? undefined : watchTokens.decode(resumeToken, scope, 'resume_token');
         if (reportExpiry === true && !includeCurrent)
           throw invalid('report_expiry', 'requires include_current; set both');
+        if (!isLinearizable(bucket)) agreedMicros(dependencies);
         if (open.count >= options.watchesMax) {
           const problem = `this node has reached its limit of ${grouped(options.watchesMax)} watches; use another node, or raise memory.budget_bytes`;
           throw new OperationError({ kind: 'overloaded', retryAfterMs: 1_000, problem });

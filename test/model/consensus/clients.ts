@@ -210,7 +210,7 @@ function askLeader(
     world,
     node,
     (present, key) =>
-      serveRequest(present, key, request, { wallMicros: () => 0, ageMs: () => 0 }, ownHistory(node)),
+      serveRequest(present, key, request, { clusterMicros: () => 0, ageMs: () => 0 }, ownHistory(node)),
     (served) => {
       if (served?.kind === 'written') node.remembered.add(write);
       response(served && resultOf(world, operation, served));

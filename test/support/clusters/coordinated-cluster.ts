@@ -5,6 +5,7 @@ import { Coordinator } from '../../../src/coordinator/coordinator.ts';
 import type { HintedWrites } from '../../../src/coordinator/hinted-write.ts';
 import type { ReadOperation, WriteOperation } from '../../../src/coordinator/operation.ts';
 import type { CoordinatingReplica, PlacingLayout } from '../../../src/coordinator/replica-client.ts';
+import { ClusterTime } from '../../../src/core/causality/cluster-time.ts';
 import { contextOf, type VersionedRecord } from '../../../src/core/causality/record.ts';
 import { encodeRecord } from '../../../src/core/causality/record-codec.ts';
 import { type ChangeStep, partitionOwners } from '../../../src/core/cluster-map/cluster-map.ts';
@@ -116,6 +117,7 @@ export class CoordinatedCluster {
         disks: { isAnyLow: false, of: () => 'ok' },
         self: nodeId('a'),
         env: this.env,
+        clusterTime: new ClusterTime(this.env.clock),
         hash64: () => ({ high: 0, low: 0 }),
         layout: this.layout,
         clientOf: (node) => this.of(node),

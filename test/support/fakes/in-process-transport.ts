@@ -5,6 +5,7 @@
 
 import assert from 'node:assert';
 import { HybridClock } from '../../../src/core/causality/clocks.ts';
+import { ClusterTime } from '../../../src/core/causality/cluster-time.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
 import type { Env } from '../../../src/env/env.ts';
 import {
@@ -77,7 +78,7 @@ export class InProcessStore {
         buckets: new Map(options.buckets.map((bucket) => [bucket.name, bucket])),
         tokens: contextTokens(options.clusterId),
         mapVersion: () => 1,
-        clusterMicros: () => Number.POSITIVE_INFINITY,
+        clusterTime: new ClusterTime(env.clock),
         storedBytes: { isFull: () => false },
         diskGuard: partial({
           isLow: false,

@@ -7,6 +7,7 @@ import { bucketService } from '../../../src/admin/bucket-service.ts';
 import { type DiagnosticDependencies, diagnosticService } from '../../../src/admin/diagnostic-service.ts';
 import { type TopologyDependencies, topologyService } from '../../../src/admin/topology-service.ts';
 import { HybridClock } from '../../../src/core/causality/clocks.ts';
+import { ClusterTime } from '../../../src/core/causality/cluster-time.ts';
 import type { ContextTokens } from '../../../src/core/causality/record-codec.ts';
 import { nodeId } from '../../../src/core/identity.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
@@ -137,7 +138,7 @@ export async function startClientPort(options: ClientPortOptions = {}): Promise<
       buckets,
       tokens,
       mapVersion: () => 1,
-      clusterMicros: () => Number.POSITIVE_INFINITY,
+      clusterTime: new ClusterTime(env.clock),
       storedBytes: { isFull: () => false },
       diskGuard: partial({
         isLow: false,
@@ -161,6 +162,7 @@ export async function startClientPort(options: ClientPortOptions = {}): Promise<
   const diagnostic: DiagnosticDependencies = {
     self: nodeId('n1'),
     env,
+    clusterTime: new ClusterTime(env.clock),
     coordination,
     topology,
     snapshot: () => ({

@@ -192,7 +192,6 @@ export class ComparableReplica {
           { monotonicMs: () => env.clock.monotonicMs(), crc32, nameOf },
           { entriesMax: 1, windowMs: 1 },
         ),
-        wallMicros: () => env.clock.wallMicros(),
         clusterMicros: () => env.clock.wallMicros(),
       },
       { recordBytesMax: 1024 * 1024, membersMax: 1_000 },

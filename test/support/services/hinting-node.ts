@@ -2,6 +2,7 @@
 
 import { crc32 } from 'node:zlib';
 import { HybridClock } from '../../../src/core/causality/clocks.ts';
+import { ClusterTime } from '../../../src/core/causality/cluster-time.ts';
 import type { CausalContext, VersionedRecord } from '../../../src/core/causality/record.ts';
 import { encodeRecord } from '../../../src/core/causality/record-codec.ts';
 import type { WriteIntent } from '../../../src/core/causality/write-intent.ts';
@@ -74,6 +75,7 @@ export async function openStore(
       identity,
       clock: new HybridClock(wallMicros, 0),
       env,
+      clusterTime: new ClusterTime(env.clock),
       peers: partial({ storedMarkOf: () => 7 }),
       layout: hintLayout({ isLeaving: () => store.isLeaving }),
     },

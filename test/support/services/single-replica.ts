@@ -64,7 +64,6 @@ export async function openReplica(
       },
       clock: new HybridClock(wallMicros, 0),
       requests,
-      wallMicros,
       clusterMicros: wallMicros,
     },
     { recordBytesMax: 64 * 1024, membersMax: 1_000 },
