@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { partial } from '../../test/support/fakes/partial.ts';
 import { testBucket } from '../../test/support/grpc/client-port.ts';
 import type { WriteOperation } from '../coordinator/operation.ts';
+import { ClusterTime } from '../core/causality/cluster-time.ts';
 import type { RewindIntent } from '../core/causality/coordinated-rewind.ts';
 import { decide } from '../core/causality/coordinated-update.ts';
 import { contextOf, type VersionedRecord } from '../core/causality/record.ts';
@@ -30,6 +31,7 @@ function check(intent: ClientIntent, record: VersionedRecord | undefined, isFull
   return checkFirstWrite(
     partial<FormatSwitchDependencies>({
       env: systemEnv(),
+      clusterTime: new ClusterTime(systemEnv().clock),
       coordination: partial({ read: async () => partial({ record }) }),
       storedBytes: { isFull: () => isFull },
       membersMax: 100,

@@ -20,7 +20,9 @@ test('measures the round-trip time and the clock offset every 500 ms', async () 
   env.advance(5_010);
   expect(samples.length).toBe(11);
   const expected = { roundTripMs: 6, clockOffsetMicros: 0, hybridOffsetMicros: 247_000, regular: true };
-  expect(samples.at(-1)).toEqual(expected);
+  const ownMicros = 1_700_000_000_000_000;
+  const clock = { earliestMicros: ownMicros - 3_000, latestMicros: ownMicros + 4_000, ownMicros };
+  expect(samples.at(-1)).toEqual({ ...expected, clock });
 });
 
 test('heartbeats are sent together, whenever their connections were opened', async () => {
