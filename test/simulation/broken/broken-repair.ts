@@ -173,8 +173,8 @@ export const brokenRepair: readonly BrokenVersion[] = [
     patches: [
       {
         file: 'src/repair/build-repair.ts',
-        was: 'const wallMicros = (): number => env.clock.wallMicros();',
-        becomes: 'const wallMicros = (): number => node.clock.now;',
+        was: 'const clusterMicros = (): number => node.clusterTime.nowMicros();',
+        becomes: 'const clusterMicros = (): number => node.clock.now;',
       },
       { file: tombstone, was: 'if (death.expiresAtMicros > rules.steadyMicros) return false;', becomes: '' },
     ],
