@@ -101,7 +101,7 @@ export function planMemory(budgetBytes: number): MemoryPlan {
   return { ...plan, digestTableBytes };
 }
 
-/** The memory that an open watch may take, including its call. */
+/** The memory that an open watch may take, including its call. Most take 4 KiB, but one that goes through grpc-js takes 16 KiB. */
 const watchBytes = 20 * 1024;
 /** Earlier releases served this many watches on any budget. */
 const watchesMin = 1_000;
