@@ -121,7 +121,7 @@ export function buildMembership(
     startedAtMicros: generation,
     network: connections.network,
     peers,
-    disks: new LowDisks(node.self, node.diskGuard, gossip),
+    disks: new LowDisks(node.self, node.diskGuard, node.store.records.readFailures, gossip),
     streamGuard: new StreamGuard({ env, layout, peers }),
   };
 }

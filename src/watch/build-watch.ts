@@ -132,7 +132,7 @@ export function buildWatches(
     ...shared,
     ask: (peer, query) => askReplica(follow, peer, query),
     isHung: (peer) =>
-      peers.slow.isHung(peer) || node.streamGuard.isStranded(peer) || node.disks.of(peer) === 'full',
+      peers.slow.isHung(peer) || node.streamGuard.isStranded(peer) || node.disks.missesWrites(peer),
     onGap: () => node.metrics.watchGaps.add(),
   };
   const clusterId = new TextEncoder().encode(config.cluster.id);

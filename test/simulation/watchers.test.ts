@@ -9,8 +9,8 @@ import { planOf } from './plan/generate-plan.ts';
 import { outageStoryOf } from './plan/watch-outages.ts';
 import { runSeed } from './simulation.ts';
 
-// In the last three seeds, a disk hangs, a replica syncs over slow links, and a disk is full.
-test.for([21, 25, 29, 33, 37, 69, 85, 109].map((seed) => ({ seed, story: outageStoryOf(seed) })))(
+// In the last four seeds, a disk hangs, a replica syncs over slow links, a disk is full, and a disk fails all reads.
+test.for([21, 25, 29, 33, 37, 69, 85, 109, 169].map((seed) => ({ seed, story: outageStoryOf(seed) })))(
   'watches meet their deadlines in the scenario $story of seed $seed',
   async ({ seed, story }) => {
     const { violations, crash, counts } = await runSeed(planOf(seed, 'watches'));

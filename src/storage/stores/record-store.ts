@@ -19,6 +19,7 @@ import { GroupCommit } from '../engines/group-commit.ts';
 import { removeRange } from '../remove-range.ts';
 import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
 import { entryBlocks } from './entry-blocks.ts';
+import { ReadFailures } from './read-failures.ts';
 import type { StoreDependencies } from './store-dependencies.ts';
 
 const recordPrefix = 0x01;
@@ -54,6 +55,7 @@ const entriesPerTick = 64;
 const corruptKeysMax = 10_000;
 
 export class RecordStore {
+  readonly readFailures: ReadFailures;
   readonly #engine: StorageEngine;
   readonly #crc32: Crc32;
   readonly #env: Env;
@@ -68,6 +70,7 @@ export class RecordStore {
     this.#engine = deps.engine;
     this.#crc32 = deps.crc32;
     this.#env = deps.env;
+    this.readFailures = new ReadFailures(deps.env);
     this.#commit = deps.commit ?? new GroupCommit({ engine: deps.engine, env: deps.env });
   }
 
@@ -97,7 +100,13 @@ export class RecordStore {
     const engineKey = engineKeyOf(partition, recordKey);
     const { clock } = this.#env;
     const startMs = clock.monotonicMs();
-    const value = this.#engine.get(engineKey);
+    let value: Uint8Array | undefined;
+    try {
+      value = this.#engine.get(engineKey);
+    } catch (error) {
+      this.readFailures.failed();
+      throw error;
+    }
     this.#slowReads.record(startMs, clock.monotonicMs(), value?.length ?? 0);
     return value === undefined ? absent : this.#open(engineKey, value);
   }

@@ -113,6 +113,7 @@ function drawFaults(
         { atMs, kind: 'disk-low', node, isFull: true, forMs },
         { atMs, kind: 'disk-full', node, forMs },
         { atMs, kind: 'slow-process', node, lagMs: 400, forMs },
+        { atMs, kind: 'read-error', node, percent: 100, forMs },
       ];
       return [faults[turn % faults.length] as Timed, last];
     }
