@@ -15,13 +15,12 @@ import { Deadlines } from '../env/deadlines.ts';
 import { nameOf } from '../env/key-name.ts';
 import { sharesWork } from '../observe/tracing/span.ts';
 import type { CoordinatedWrite, Queued } from '../replica/core/write-outcome.ts';
-import type { WriteOperation, WriteResult } from './operation.ts';
+import type { WriteOperation } from './operation.ts';
 import type { CoordinatingReplica } from './replica-client.ts';
 import { ReplicatedWrite, type ReplicatedWriteDependencies } from './replicated-write.ts';
-import type { MisplacedWrite, WritePlan } from './write-plan.ts';
+import type { WriteEnd, WritePlan } from './write-plan.ts';
 
 export type UpdateOperation = WriteOperation & { readonly intent: UpdateIntent };
-type Response = WriteResult | MisplacedWrite;
 
 export function isUpdate(operation: WriteOperation): operation is UpdateOperation {
   return 'changes' in operation.intent;
@@ -31,7 +30,7 @@ export function isUpdate(operation: WriteOperation): operation is UpdateOperatio
 interface WaitingUpdate {
   readonly operation: UpdateOperation;
   readonly plan: WritePlan;
-  readonly response: PromiseWithResolvers<Response>;
+  readonly response: PromiseWithResolvers<WriteEnd>;
   /** Set once the update has been applied as part of a batch. */
   made: AppliedUpdate | undefined;
 }
@@ -81,7 +80,7 @@ export class CombinedUpdates {
   }
 
   /** Must be called on a replica of the key. Rejects with OperationError. */
-  write(operation: UpdateOperation, plan: WritePlan): Promise<Response> {
+  write(operation: UpdateOperation, plan: WritePlan): Promise<WriteEnd> {
     const key = this.#keys.get(nameOf(operation.recordKey));
     if (key === undefined || !canJoin(operation.intent) || this.#parts.bypass.isBehind)
       return this.#begin(operation, plan);
@@ -93,7 +92,7 @@ export class CombinedUpdates {
   }
 
   /** Applies an update, together with any compatible updates that are queued for the same key. */
-  async #begin(operation: UpdateOperation, plan: WritePlan): Promise<Response> {
+  async #begin(operation: UpdateOperation, plan: WritePlan): Promise<WriteEnd> {
     let joined: readonly WaitingUpdate[] = none;
     const name = nameOf(operation.recordKey);
     const parts = this.#partsFor(operation);
@@ -211,7 +210,7 @@ export class CombinedUpdates {
   }
 
   /** Stops tracking the update's deadline. The caller must then resolve or reject the returned promise. */
-  #end(update: WaitingUpdate): PromiseWithResolvers<Response> {
+  #end(update: WaitingUpdate): PromiseWithResolvers<WriteEnd> {
     this.#deadlines.delete(update);
     return update.response;
   }

@@ -42,10 +42,11 @@ import {
   type PreferenceListsDependencies,
 } from './replica-client.ts';
 import { ReplicatedWrite, type ReplicatedWriteDependencies } from './replicated-write.ts';
+import { restamp } from './restamp.ts';
 import { SharedReads } from './shared-reads.ts';
 import { tracedClients } from './traced-clients.ts';
 import { tracedHints, tracedMetrics, tracedReplica } from './traced-parts.ts';
-import type { MisplacedWrite, WritePlan } from './write-plan.ts';
+import type { WriteEnd, WritePlan } from './write-plan.ts';
 
 export interface CoordinatorDependencies
   extends Omit<ReadRepairDependencies, 'lists'>,
@@ -137,6 +138,8 @@ export class Coordinator implements Coordination {
     const result = await this.#write(operation);
     // A stalled write may move even if it was forwarded here, because it would otherwise wait for the disk until its deadline.
     if (result.kind === 'stalled') return await this.write({ ...operation, forwardedUnder: undefined });
+    if (result.kind === 'outranked')
+      return await restamp(operation, result, (next) => this.#writeAgain(next));
     if (result.kind !== 'misplaced') return result;
     if (await this.#deps.lists.waitForNewerMap(result.placed, operation.deadlineMs))
       return await this.write(operation);
@@ -144,13 +147,25 @@ export class Coordinator implements Coordination {
   }
 
   /** Throws OperationError. This method isn't async because it is on the hot path of every put. */
-  #write(operation: WriteOperation): Promise<WriteResult | MisplacedWrite> {
+  #write(operation: WriteOperation): Promise<WriteEnd> {
     const plan = this.#plan(operation, 'new');
     if (!coordinatorsOf(plan.placed, operation.strength).includes(this.#deps.self))
       return this.#passOn(operation, plan);
     // A forwarded write is tried here first, so that two slow nodes can't pass it back and forth.
     const faster = operation.forwardedUnder === undefined ? this.#betterReplicas(operation, plan) : none;
     return faster.length > 0 ? this.#handOff(operation, plan, faster) : this.#writeHere(operation, plan);
+  }
+
+  /** Runs the second step of an outranked write. It can't be forwarded, because another node would take it for a retry. */
+  async #writeAgain(operation: WriteOperation): Promise<WriteEnd> {
+    const plan = this.#plan(operation, 'begun');
+    if (!plan.placed.coordinatingReplicas.includes(this.#deps.self))
+      return { kind: 'misplaced', placed: plan.placed };
+    const result = await this.#writeHere(operation, plan);
+    const mayContinue =
+      result.kind === 'misplaced' &&
+      (await this.#deps.lists.waitForNewerMap(result.placed, operation.deadlineMs));
+    return mayContinue ? await this.#writeAgain(operation) : result;
   }
 
   #betterReplicas({ strength }: WriteOperation, plan: WritePlan): readonly NodeId[] {
@@ -162,11 +177,7 @@ export class Coordinator implements Coordination {
   }
 
   /** Lets another replica coordinate the write. If none accepts it, this node coordinates it after all. */
-  async #handOff(
-    operation: WriteOperation,
-    plan: WritePlan,
-    faster: readonly NodeId[],
-  ): Promise<WriteResult | MisplacedWrite> {
+  async #handOff(operation: WriteOperation, plan: WritePlan, faster: readonly NodeId[]): Promise<WriteEnd> {
     const target = { demand: demandOf(plan.groups), placed: plan.placed };
     const result = await forwardWrite(operation, faster, target, this.#partsFor(operation));
     if (result.kind !== 'forwarded') return await this.#writeHere(operation, plan);
@@ -174,7 +185,7 @@ export class Coordinator implements Coordination {
     return result;
   }
 
-  #writeHere(operation: WriteOperation, plan: WritePlan): Promise<WriteResult | MisplacedWrite> {
+  #writeHere(operation: WriteOperation, plan: WritePlan): Promise<WriteEnd> {
     if (this.#deps.disk.isBacklogged) throw diskTooFarBehind();
     return isUpdate(operation)
       ? this.#updates.write(operation, plan)
@@ -182,7 +193,7 @@ export class Coordinator implements Coordination {
   }
 
   /** Forwards the write to a coordinating replica. If none accepts it, falls back to hints if the write allows that. */
-  async #passOn(operation: WriteOperation, plan: WritePlan): Promise<WriteResult | MisplacedWrite> {
+  async #passOn(operation: WriteOperation, plan: WritePlan): Promise<WriteEnd> {
     const { placed, groups } = plan;
     const parts = this.#partsFor(operation);
     const demand = demandOf(groups);

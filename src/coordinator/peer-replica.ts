@@ -5,7 +5,12 @@ import { type NodeId, nodeId, replicaId } from '../core/identity.ts';
 import { withState } from '../core/partition-state.ts';
 import { isDiskFull } from '../core/released-messages.ts';
 import { nameOfDigest } from '../env/xxhash.ts';
-import { Origin, type ReplicaError, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
+import {
+  Origin,
+  type RelayedCopy,
+  type ReplicaError,
+  ReplicaError_Kind,
+} from '../gen/kindred/peer/v1/peer.ts';
 import type { Peers } from '../membership/peers.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import type { CallOutcome } from '../peer-link/call-outcome.ts';
@@ -39,7 +44,7 @@ export type RelayResponse =
   | {
       readonly kind: 'relayed';
       /** The nodes that have stored the record. */
-      readonly replicas: readonly { readonly node: NodeId; readonly synced: boolean }[];
+      readonly replicas: readonly (RelayedCopy & { readonly node: NodeId })[];
     }
   | FailedCall;
 
@@ -111,7 +116,8 @@ export class PeerReplica implements ReplicaClient {
     const responded = (outcome: CallOutcome) => {
       const reply = typedOutcome('merge', outcome);
       if (reply.kind !== 'reply') return done(failureOf(reply));
-      const { changed, synced, record: held } = reply.value;
+      const { changed, synced, record: held, outranked } = reply.value;
+      if (outranked === true) return done({ kind: 'merged', changed, synced, isOutranked: true });
       return done(
         held === undefined
           ? { kind: 'merged', changed, synced }
@@ -130,7 +136,7 @@ export class PeerReplica implements ReplicaClient {
     const responded = (outcome: CallOutcome) => {
       const reply = typedOutcome('relay', outcome);
       if (reply.kind !== 'reply') return done(failureOf(reply));
-      const replicas = reply.value.replicas.map(({ node, synced }) => ({ node: nodeId(node), synced }));
+      const replicas = reply.value.replicas.map((copy) => ({ ...copy, node: nodeId(copy.node) }));
       return done({ kind: 'relayed', replicas });
     };
     this.#link.call({ $case: 'relay', value }, timeoutMs, responded, mapVersion);

@@ -25,7 +25,7 @@ import { hintable, type MergeResponse } from './replica-client.ts';
 import type { LeftHints } from './write-plan.ts';
 
 type RelayCalls = Required<Pick<PeerCallHandlers, 'merge' | 'relay'>>;
-type QueuedMerge = Queued<{ readonly kind: 'merged' | 'corrupt' }>;
+type QueuedMerge = Queued<{ readonly kind: 'merged' | 'corrupt'; readonly isOutranked?: true }>;
 
 export interface RegionRelayDependencies extends Pick<NodeContext, 'layout'> {
   readonly clock: Pick<Clock, 'monotonicMs'>;
@@ -145,7 +145,7 @@ export class RegionRelay {
       return replicaError(ReplicaError_Kind.KIND_RECORD_DAMAGED, 'the stored record failed its checksum');
     const { layout, clock } = this.#deps;
     const timeoutMs = Math.max(deliveryMsMin, deadlineMs - clock.monotonicMs());
-    const own = { node: layout.self.id, synced: sync };
+    const own = { node: layout.self.id, synced: sync, outranked: outcome.isOutranked };
     if (wanted === 0) {
       this.#deliver(neighbors, { sync, timeoutMs, span });
       return stored === undefined ? relayed([own]) : { reply: relayed([own]), after: stored };
@@ -158,8 +158,13 @@ export class RegionRelay {
         if (copy !== undefined) copies.push(copy);
         if (--silent === 0 || copies.length >= wanted) resolve(relayed([...copies]));
       };
+      // The neighbors get the merged record, so they also keep any later version that this replica has kept.
       const responded = (node: NodeId, response: MergeResponse): void =>
-        counted(response.kind === 'merged' ? { node, synced: response.synced } : undefined);
+        counted(
+          response.kind === 'merged'
+            ? { node, synced: response.synced, outranked: own.outranked ?? response.isOutranked }
+            : undefined,
+        );
       silent += this.#deliver(neighbors, { sync, timeoutMs, span, responded });
       if (stored === undefined) counted(own);
       else stored.then(() => counted(own), reject);

@@ -195,8 +195,8 @@ export class RelayedWrite {
     // If learners miss the record, anti-entropy delivers it during the membership change.
     if (hintTarget === undefined) return;
     if (response.kind === 'relayed') {
-      for (const { node, synced } of response.replicas)
-        write.responded(node, { kind: 'merged', changed: true, synced });
+      for (const { node, synced, outranked } of response.replicas)
+        write.responded(node, { kind: 'merged', changed: true, synced, isOutranked: outranked });
     } else if (response.reason === 'wrong-layout') {
       // The write is sent again under the newer map, so don't contact the other replicas under this one.
       this.#relays.bypassed(route);

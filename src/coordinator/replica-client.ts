@@ -74,6 +74,8 @@ export type MergeResponse =
       readonly synced: boolean;
       /** The replica's record after a read repair. Set only if the replica discarded one of the received versions as superseded. */
       readonly withoutReplaced?: Uint8Array;
+      /** See `MergedRecord`. */
+      readonly isOutranked?: boolean | undefined;
     }
   | FailedCall;
 

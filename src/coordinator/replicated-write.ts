@@ -22,46 +22,29 @@ import {
 } from '../replica/core/write-outcome.ts';
 import { EngineError } from '../storage/engine.ts';
 import { type FallbackNode, WriteCore, writeFailure } from './core/write-core.ts';
-import type { DiskBypass } from './disk-bypass.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
-import { type ReadBeforeWriteDependencies, readBeforeWrite } from './read-before-write.ts';
-import type { RepairOutcome, Repairs } from './read-repair.ts';
-import type { RelaySender } from './relay-sender.ts';
-import {
-  type CoordinatingReplica,
-  type CoordinatorParts,
-  checkSiblings,
-  hintable,
-  type MergeResponse,
-} from './replica-client.ts';
+import { readBeforeWrite } from './read-before-write.ts';
+import type { RepairOutcome } from './read-repair.ts';
+import { checkSiblings, hintable, type MergeResponse } from './replica-client.ts';
+import { RankWait, winsByTimestamp } from './restamp.ts';
 import { storeAgain } from './store-again.ts';
+import type { WriteParts } from './write-parts.ts';
 import {
-  type LeftHints,
   type MadeVersion,
-  type MisplacedWrite,
   needsMajority,
   type SentVersion,
+  type WriteEnd,
   type WritePlan,
   type WriteState,
 } from './write-plan.ts';
 
-export interface ReplicatedWriteDependencies
-  extends CoordinatorParts,
-    Pick<ReadBeforeWriteDependencies, 'readsFor'> {
-  /** Replans a write that has already started, using the current cluster map. */
-  readonly replan: (operation: WriteOperation) => WritePlan;
-  readonly replica: CoordinatingReplica;
-  readonly hints: LeftHints;
-  readonly repairs: Repairs;
-  /** Sends writes to other regions. If it is absent, replicas in other regions are called directly. */
-  readonly relays?: RelaySender | undefined;
+export interface ReplicatedWriteDependencies extends WriteParts {
   /** The writes that are waiting for the local disk. */
   readonly storing: SharedWait<ReplicatedWrite>;
   /** Tracks the deadlines of the writes that haven't succeeded or failed yet. */
   readonly deadlines: Deadlines<ReplicatedWrite>;
   /** Schedules `checkDisk` for the writes that only the local disk may be holding up. */
   readonly diskChecks: Deadlines<ReplicatedWrite>;
-  readonly bypass: DiskBypass;
 }
 
 /** The minimum timeout for sending a record to the other replicas. It applies even if the caller's deadline is sooner. */
@@ -75,7 +58,7 @@ const ignored = (): void => {};
 export class ReplicatedWrite {
   readonly #deps: ReplicatedWriteDependencies;
   readonly #sync: boolean;
-  readonly #response: PromiseWithResolvers<WriteResult | MisplacedWrite> = Promise.withResolvers();
+  readonly #response: PromiseWithResolvers<WriteEnd> = Promise.withResolvers();
   readonly #operation: WriteOperation;
   #plan: WritePlan;
   #state: WriteState = 'waiting';
@@ -91,6 +74,9 @@ export class ReplicatedWrite {
   #isCorruptEarly = false;
   /** True from the time that the write stops waiting for the local disk until that disk has stored it. */
   #isBypassing = false;
+  /** True if the write must replace earlier ones, and hasn't read them. */
+  #mayBeOutranked = false;
+  #rankWait: RankWait | undefined;
   /** The replicas whose hint has been sent to a fallback node. */
   #fallbackTargets: Set<NodeId> | undefined;
   /** The replicas for which this node has stored a hint. */
@@ -104,12 +90,13 @@ export class ReplicatedWrite {
   }
 
   /** Rejects with OperationError. */
-  run(): Promise<WriteResult | MisplacedWrite> {
+  run(): Promise<WriteEnd> {
     this.#deps.deadlines.add(this, this.#operation.deadlineMs);
     try {
-      const { intent, bucket } = this.#operation;
+      const { intent, bucket, outranked } = this.#operation;
       // This shortcut saves the most common write a lookup of the local record, which would lead to the same read.
-      if (actsOnStored(intent, bucket.conflictPolicy) && needsMajority(this.#plan)) this.#readFirst();
+      if (outranked || (actsOnStored(intent, bucket.conflictPolicy) && needsMajority(this.#plan)))
+        this.#readFirst();
       else this.#make();
     } catch (error) {
       this.#fail(error);
@@ -150,12 +137,13 @@ export class ReplicatedWrite {
       return;
     }
     this.#state = 'storing';
-    const { bucket, recordKey, intent } = this.#operation;
+    const { bucket, recordKey, intent, outranked } = this.#operation;
     const key = { recordKey, partition: placed.partition, bucket };
     const options = {
       sync: this.#sync,
       needsMajority: needsMajority(this.#plan),
       forgetCorrupt: restored?.isLost === true,
+      outranked,
       ...read,
     };
     const { outcome, stored } = replica.coordinate(key, intent, options);
@@ -163,6 +151,7 @@ export class ReplicatedWrite {
       const { dot, context, bytes, replayed, record } = outcome;
       const versionsHeld = siblingsIncluding(record, dot, this.#deps.clusterTime.nowMicros());
       this.#made = { dot, context, bytes, replayed, versionsHeld, state: record.state };
+      this.#mayBeOutranked = !read && !replayed && options.needsMajority && winsByTimestamp(intent, bucket);
       checkSiblings(this.#deps, bucket, recordKey, record);
       if (!replayed) this.#send(this.#made);
       else this.#checkDiskLater();
@@ -218,9 +207,10 @@ export class ReplicatedWrite {
   /** Stops waiting for the local disk if it is much slower than another replica's. */
   checkDisk(): void {
     if (this.#state !== 'waiting' && this.#state !== 'storing') return;
-    const { strength, durability } = this.#operation;
+    const { strength, durability, outranked } = this.#operation;
     const made = this.#made;
-    if (this.#deps.bypass.fasterReplicas(this.#plan.placed, strength).length === 0) this.#checkDiskLater();
+    const isFast = this.#deps.bypass.fasterReplicas(this.#plan.placed, strength).length === 0;
+    if (isFast || (made === undefined && outranked !== undefined)) this.#checkDiskLater();
     else if (made === undefined) {
       this.#state = 'overdue';
       this.#end({ kind: 'stalled' });
@@ -233,7 +223,7 @@ export class ReplicatedWrite {
     }
   }
 
-  #end(result: WriteResult | MisplacedWrite): void {
+  #end(result: WriteEnd): void {
     this.#deps.diskChecks.delete(this);
     this.#deps.deadlines.delete(this);
     this.#response.resolve(result);
@@ -303,7 +293,7 @@ export class ReplicatedWrite {
 
   #responded(core: WriteCore, replica: NodeId, response: MergeResponse): void {
     if (response.kind === 'merged') {
-      core.acknowledged(replica, response.synced);
+      core.acknowledged(replica, response.synced, this.#mayBeOutranked && response.isOutranked);
       this.#decide(core);
       return;
     }
@@ -393,13 +383,19 @@ export class ReplicatedWrite {
     }
     if (this.#state === 'storing' && step.kind === 'done') this.#checkDiskLater();
     if (this.#state !== 'counting') return;
+    if (step.kind === 'done' && core.rank() === 'open') {
+      const decide = (): void => this.#decide((this.#sent as SentVersion).core);
+      this.#rankWait ??= new RankWait(this.#deps, this.#plan, this.#remainingMs(), decide);
+      if (!this.#rankWait.isOver) return;
+    }
     this.#state = 'decided';
     this.#deps.deadlines.delete(this);
     if (step.kind === 'done') this.#succeed(core);
     else this.#response.reject(writeFailure(core, this.#plan.alive));
   }
 
-  #succeed({ acked, synced, hinted }: WriteCore): void {
+  #succeed(core: WriteCore): void {
+    const { acked, synced, hinted } = core;
     const { self, replica } = this.#deps;
     const { recordKey, strength } = this.#operation;
     const { dot, context, bytes, replayed, versionsHeld, state } = this.#made as MadeVersion;
@@ -413,7 +409,8 @@ export class ReplicatedWrite {
       report: { achieved: strength, acked, hinted, synced, replayed, coordinator: self, mapVersion },
     };
     if (this.#isBypassing) this.#deps.bypass.used();
-    if (this.#isBypassing || replica.corruptionOf(recordKey) === this.#corruption)
+    if (core.rank() !== 'latest') this.#end({ kind: 'outranked', first: result, shortfall: core.shortfall });
+    else if (this.#isBypassing || replica.corruptionOf(recordKey) === this.#corruption)
       this.#response.resolve(result);
     else
       storeAgain(this.#deps, this.#operation, bytes).then(

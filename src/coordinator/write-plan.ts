@@ -2,10 +2,12 @@
 
 import { areMajorities, type ResponseGroup } from '../core/consistency-level.ts';
 import type { TypedState } from '../core/crdt/typed-state.ts';
+import type { Shortfall } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { WrittenVersion } from '../replica/core/write-outcome.ts';
 import type { WriteCore } from './core/write-core.ts';
+import type { WriteResult } from './operation.ts';
 import type { RelayedWrite } from './relay-sender.ts';
 import type { Placed } from './replica-client.ts';
 
@@ -43,6 +45,15 @@ export type MisplacedWrite =
   | { readonly kind: 'misplaced'; readonly placed: Placed }
   /** The local disk became slow before the write started. */
   | { readonly kind: 'stalled' };
+
+/** The write has met its level, but too few replicas have kept its version. See `restamp.ts`. */
+export interface OutrankedWrite {
+  readonly kind: 'outranked';
+  readonly first: Extract<WriteResult, { readonly kind: 'written' }>;
+  readonly shortfall: Shortfall;
+}
+
+export type WriteEnd = WriteResult | MisplacedWrite | OutrankedWrite;
 
 export interface LeftHints {
   /** Stores a hint in the background. Without `sync`, the hint survives a process crash but not a power loss. */

@@ -36,6 +36,8 @@ const firstRelease = {
   clusterId: [0, 7],
   /** Accepts batches of linearizable writes. */
   lanes: [0, 7],
+  /** Reports that it has kept a later last-write-wins version than the one that it received. */
+  outrankedReports: [0, 8],
 } as const;
 
 export type Capability = keyof typeof firstRelease;

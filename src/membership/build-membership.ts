@@ -2,6 +2,7 @@
 
 import type { NodeContext } from '../context/node-context.ts';
 import { HybridClock } from '../core/causality/clocks.ts';
+import { resumedMicros } from '../core/causality/watermark.ts';
 import { newestFormat } from '../core/format-numbers.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
 import { wanTrafficOf } from '../peer-link/wan-traffic.ts';
@@ -54,12 +55,16 @@ interface MembershipOptions extends Pick<PeersDependencies, 'network' | 'onJoini
 }
 
 export function buildClusterState(
-  { config, env, log, layout, store: { identity } }: NodeContext,
+  { config, env, log, layout, clusterTime, store: { identity } }: NodeContext,
   forcedFormat: number | undefined,
 ): ClusterState {
-  const wallMicros = (): number => env.clock.wallMicros();
+  const nowMicros = (): number => clusterTime.nowMicros();
   return {
-    clock: new HybridClock(wallMicros, identity.highWaterMicros, config.clock.aheadMsMax * 1_000),
+    clock: new HybridClock(
+      nowMicros,
+      resumedMicros(identity.highWaterMicros, nowMicros()),
+      config.clock.aheadMsMax * 1_000,
+    ),
     version: new ClusterVersion({ env, log, layout, identity, forcedFormat }),
   };
 }

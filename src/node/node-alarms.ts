@@ -136,15 +136,14 @@ function outageText(
 }
 
 /** The hybrid clock and the fence never go back, so they stay ahead after a wall clock has been corrected. */
-function clockAlarms({ layout, clock, env, config }: NodeParts): readonly Alarm[] {
+function clockAlarms({ layout, clock, clusterTime, config }: NodeParts): readonly Alarm[] {
   const node = machineOf(layout.self);
-  const wallMicros = env.clock.wallMicros();
   const timeOf = (micros: number): string =>
     new Date(Math.ceil(micros / 1e6) * 1_000).toISOString().replace('.000', '');
   if (clock.isFarAhead) {
     const until = timeOf(clock.last);
     const effects =
-      "its writes can win over newer ones in last-write-wins buckets, its tombstones aren't collected, and clients don't resend writes around a frozen node";
+      "its writes can win over newer ones below QUORUM in last-write-wins buckets, its tombstones aren't collected, and clients don't resend writes around a frozen node";
     return [
       {
         summary: `the clock has moved back, and this node's timestamps stay ahead until ${until}; until then, ${effects}: check NTP, then wait or replace ${node} with a node that has a new ID`,
@@ -153,7 +152,7 @@ function clockAlarms({ layout, clock, env, config }: NodeParts): readonly Alarm[
       },
     ];
   }
-  if (clock.fence - wallMicros <= config.clock.aheadMsMax * 1_000) return [];
+  if (clock.fence - clusterTime.nowMicros() <= config.clock.aheadMsMax * 1_000) return [];
   const until = timeOf(clock.fence);
   return [
     {

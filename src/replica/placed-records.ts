@@ -9,10 +9,10 @@ import { digest64, digestOfHash } from '../env/xxhash.ts';
 import { Origin, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import { type CallOf, type ReplyBody, replicaError } from '../peer-link/peer-calls.ts';
 import type { PeerCallHandlers, PeerResponse } from '../peer-link/served-calls.ts';
-import type { KnownWrite, MergedRecord, Queued } from './core/write-outcome.ts';
+import type { KnownWrite, MergedRecord, MergeOptions, Queued } from './core/write-outcome.ts';
 import type { LinearizableRecords } from './linearizable-records.ts';
 import type { ReadRecord } from './pending-records.ts';
-import type { MergeOptions, PlacedKey, Replica } from './replica.ts';
+import type { PlacedKey, Replica } from './replica.ts';
 
 export interface PlacedRecordsDependencies extends Pick<NodeContext, 'layout' | 'keyHash64'> {
   readonly replica: Replica;
@@ -144,12 +144,12 @@ function responseToMerge(
   { outcome, stored }: Queued<MergedRecord>,
 ): PeerResponse {
   if (outcome.kind === 'corrupt') return corruptRecord();
-  const { changed, synced, withoutReplaced } = outcome;
+  const { changed, synced, withoutReplaced, isOutranked: outranked } = outcome;
   const record = origin === Origin.ORIGIN_READ_REPAIR ? withoutReplaced : undefined;
   const reply: ReplyBody =
-    changed && synced && record === undefined
+    changed && synced && record === undefined && outranked === undefined
       ? changedAndSynced
-      : { $case: 'merged', value: { changed, synced, record } };
+      : { $case: 'merged', value: { changed, synced, record, outranked } };
   return stored === undefined ? reply : { reply, after: stored };
 }
 

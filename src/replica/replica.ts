@@ -16,10 +16,11 @@ import { decideRewind, isRewind } from '../core/causality/coordinated-rewind.ts'
 import { decide } from '../core/causality/coordinated-update.ts';
 import { withoutDeadVersions } from '../core/causality/coordinated-write.ts';
 import { isStoredAsCopied } from '../core/causality/copied-record.ts';
-import { isReclaimed, type VersionedRecord } from '../core/causality/record.ts';
+import { isOutranked, isReclaimed, type VersionedRecord } from '../core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../core/causality/record-codec.ts';
 import { growsLiveData } from '../core/causality/record-growth.ts';
 import { findAttempt, type RequestMemory, receiveRecord } from '../core/causality/request-memory.ts';
+import { decideRestamp } from '../core/causality/restamped-write.ts';
 import type { ClientIntent, UpdateRules, WriteDecision } from '../core/causality/write-intent.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
@@ -33,6 +34,7 @@ import type {
   CoordinateOptions,
   KnownWrite,
   MergedRecord,
+  MergeOptions,
   Queued,
   RejectedWrite,
 } from './core/write-outcome.ts';
@@ -75,6 +77,8 @@ export interface ReplicaDependencies {
   readonly hasTouches: () => boolean;
   /** See `MemberReleases`. */
   readonly hasOlderMember: () => boolean;
+  /** See `WriteRules.hasSilentMember`. */
+  readonly hasSilentMember?: () => boolean;
   /** Returns true if the bucket has reached its storage quota. */
   readonly isFull: (bucket: string) => boolean;
   readonly diskGuard: Pick<DiskGuard, 'checkWrite' | 'checkMerge'>;
@@ -95,17 +99,6 @@ export interface PlacedKey {
   readonly recordKey: Uint8Array;
   readonly partition: PartitionId;
   readonly bucket: Bucket;
-}
-
-export interface MergeOptions {
-  readonly sync: boolean;
-  readonly restoreCorrupt: boolean;
-  readonly unread?: boolean;
-  /** True if the record comes straight from the coordinator of a write. */
-  readonly isWrite?: boolean;
-  /** True if this replica is known to have no record for the key. */
-  readonly isNew?: boolean;
-  readonly mapVersion?: number;
 }
 
 type KnownRecord = Pick<Extract<CurrentRecord, { kind: 'found' }>, 'record' | 'bytes'>;
@@ -205,8 +198,8 @@ export class Replica {
       const known = options.found === undefined ? held : this.#withFound(key, held, options.found, own);
       const decision = this.#closed(this.#decide(key, known, intent, own, options));
       // A retry stores the other replicas' records only if this replica lacks the first attempt.
-      const kept =
-        decision.kind === 'replayed' && held && covers(held.record.clock, decision.dot) ? held : known;
+      const isRetry = decision.kind === 'replayed' && options.outranked === undefined;
+      const kept = isRetry && held && covers(held.record.clock, decision.dot) ? held : known;
       const bytes = decision.kind === 'write' ? encodeRecord(decision.record, crc32) : kept?.bytes;
       let why =
         decision.kind === 'rejected'
@@ -388,6 +381,8 @@ export class Replica {
       merged.versions.length < incoming.versions.length && sameClock(merged.clock, incoming.clock);
     const { sync: synced } = options;
     const outcome = { kind: 'merged', changed, synced } as const;
+    if (key.bucket.conflictPolicy === 'last-write-wins' && isOutranked(incoming, merged))
+      return { outcome: { ...outcome, isOutranked: true }, stored };
     return { outcome: hasReplaced ? { ...outcome, withoutReplaced: next } : outcome, stored };
   }
 
@@ -423,7 +418,7 @@ export class Replica {
     held: KnownRecord | undefined,
     intent: ClientIntent,
     own: OwnReplica,
-    { peers, needsMajority = false, attempt, from }: Parameters<Replica['coordinate']>[2],
+    { peers, needsMajority = false, attempt, from, outranked }: Parameters<Replica['coordinate']>[2],
   ): WriteDecision {
     const local = from ?? held?.record;
     const rules: UpdateRules = {
@@ -434,6 +429,7 @@ export class Replica {
       peers: peers ?? 'unread',
       needsMajority,
       hybridMicros: this.#deps.clock.last,
+      hasSilentMember: this.#deps.hasSilentMember,
       attempt,
       isSettled: held !== undefined && this.#deps.hidden?.isSettled(key, held) === true,
       hasStates: this.#deps.hasStates(),
@@ -443,6 +439,8 @@ export class Replica {
       membersMax: this.#options.membersMax,
       tick: (after) => this.#deps.clock.tick(after),
     };
+    if (outranked !== undefined && 'causality' in intent)
+      return decideRestamp(local, intent, rules, { first: outranked, fenceMicros: this.#deps.clock.fence });
     return isRewind(intent) ? decideRewind(local, intent, rules) : decide(local, intent, rules);
   }
 

@@ -57,6 +57,8 @@ export function buildChangeFeed(
     },
     onError: node.reportIncident,
   });
+  // The hybrid clock may restart below the watermark.
+  let logName = node.store.identity.openedAtMark;
   const feed: ChangeFeed = new ChangeFeed(
     {
       env,
@@ -65,7 +67,10 @@ export function buildChangeFeed(
       shown: showRecords(layout, node.records),
       storing: (recordKey) => node.replica.pending.storing(recordKey),
       written: () => node.store.written(),
-      nextName: () => clock.tick(0),
+      nextName: () => {
+        logName = Math.max(logName + 1, clock.tick(0));
+        return logName;
+      },
       onKept: (isKept) => {
         events.watcher = isKept ? filter.changed : undefined;
         filter.clear();

@@ -11,6 +11,7 @@ import {
   allBits,
   bitsOfGroups,
   countBits,
+  quorumOf,
   type RegionOf,
   type ResponseGroup,
   replicasMax,
@@ -70,6 +71,8 @@ export class WriteCore {
   /** The replicas that have not acknowledged the write but have a hint on a fallback node. */
   #hintedBits = 0;
   #downBits = 0;
+  /** The replicas that acknowledged the write, but have kept a later version. */
+  #outrankedBits = 0;
   #failures: ReplicaFailure[] | undefined;
   /** The queue of replicas that missed the write and have not been assigned a fallback node yet. */
   #missing: NodeId[] | undefined;
@@ -93,7 +96,7 @@ export class WriteCore {
     }
   }
 
-  acknowledged(node: NodeId, synced: boolean): void {
+  acknowledged(node: NodeId, synced: boolean, isOutranked = false): void {
     if (this.#options.syncedOnly && !synced) {
       this.failed(node, 'not-synced');
       return;
@@ -102,6 +105,7 @@ export class WriteCore {
     if (bit === 0) return;
     this.#ackedBits |= bit;
     if (synced) this.#syncedBits |= bit;
+    if (isOutranked) this.#outrankedBits |= bit;
     // Stop counting the replica's hint, or the replica would count twice.
     this.#hintedBits &= ~bit;
     this.#forget(node);
@@ -184,6 +188,21 @@ export class WriteCore {
       if (held + silent + asked + toAsk < responses) return { kind: 'unmet' };
     }
     return isMet ? { kind: 'done' } : { kind: 'wait' };
+  }
+
+  /**
+   * Returns `latest` if a majority of every group had no later version, so that no later version was acknowledged before the write
+   * began. Returns `open` if the replicas that haven't responded can still complete those majorities.
+   */
+  rank(): 'latest' | 'open' | 'outranked' {
+    if (this.#outrankedBits === 0) return 'latest';
+    const keptBits = (this.#ackedBits | this.#hintedBits) & ~this.#outrankedBits;
+    const areMajorities = (bits: number): boolean =>
+      this.#options.groups.every(
+        ({ nodes }, at) => countBits(bits & this.#bitsOfGroup(at)) >= quorumOf(nodes.length),
+      );
+    if (areMajorities(keptBits)) return 'latest';
+    return areMajorities(keptBits | this.#silentBits) ? 'open' : 'outranked';
   }
 
   stateOf(replica: NodeId): ReplicaState {

@@ -261,7 +261,10 @@ export class HybridClock {
   #last: number;
   #fence = 0;
 
-  /** `startAt` is the persisted high watermark, which keeps timestamps unique if the wall clock moves back during a restart. */
+  /**
+   * A node passes the cluster's time as its wall clock. `startAt` keeps timestamps from repeating if the wall clock moves back during a
+   * restart. See `resumedMicros`.
+   */
   constructor(wallMicros: () => number, startAt: number, aheadMax: number = aheadMicrosMax) {
     this.#wallMicros = wallMicros;
     this.#last = startAt;

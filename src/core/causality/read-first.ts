@@ -87,7 +87,14 @@ function needOfWrite(
   local: VersionedRecord | undefined,
   intent: WriteIntent,
   { reported, seen }: Contexts,
-  { bucket: { conflictPolicy }, nowMicros, hybridMicros = 0, hasStates, isPlainStore }: WriteRules,
+  {
+    bucket: { conflictPolicy },
+    nowMicros,
+    hybridMicros = 0,
+    hasSilentMember,
+    hasStates,
+    isPlainStore,
+  }: WriteRules,
 ): Need {
   const { value, causality, expiry } = intent;
   const known = local?.clock ?? emptyClock;
@@ -115,8 +122,9 @@ function needOfWrite(
   if ((isBehind && hasStates === true) || (hasSiblings && seen !== reported)) return 'replicas';
   // Timestamps can't order two backdated writes, so this replica must know about an earlier one.
   if (!hasSiblings && intent.keepsLater === true) return 'best-effort';
-  // For a few seconds after a node restarts, the hybrid clocks are ahead. They then only count, so they don't order different nodes' puts.
-  if (!hasSiblings && hybridMicros > nowMicros + wallResolutionMicros) return 'own-level';
+  // A restart of an earlier release puts the hybrid clocks ahead, and such a member doesn't report that it has outranked a put.
+  if (!hasSiblings && hybridMicros > nowMicros + wallResolutionMicros && hasSilentMember?.())
+    return 'own-level';
   const keepsExpiry = expiry.kind === 'keep' || (expiry.kind === 'at' && expiry.mayBeKept === true);
   return keepsExpiry || intent.isRetry === true || actsOnStored(intent, conflictPolicy)
     ? 'own-level'

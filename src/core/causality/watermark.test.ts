@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { nextWatermark } from './watermark.ts';
+import { nextWatermark, resumedMicros } from './watermark.ts';
 
 const second = 1_000_000;
 
@@ -9,4 +9,11 @@ test.for([
   ['increases after the wall clock moves back', 105, 10, 100, 105 * second + 1],
 ] as const)('the watermark %s', ([, stored, wall, hybrid, expected]) => {
   expect(nextWatermark(stored * second, wall * second, hybrid * second)).toBe(expected);
+});
+
+test.for([
+  ['follows the wall clock, however short the restart', 105, 100, 0],
+  ['resumes from the watermark if the wall clock has moved back', 105, 99, 105],
+] as const)('a restarted hybrid clock %s', ([, stored, wall, expected]) => {
+  expect(resumedMicros(stored * second, wall * second)).toBe(expected * second);
 });

@@ -1,4 +1,4 @@
-/** A store's watermark is a durable upper bound on its hybrid clock. The clock restarts from it, so timestamps never repeat. */
+/** A store's watermark is a durable upper bound on its hybrid clock. It keeps that clock from following the wall clock into the past. */
 
 export const watermarkEveryMs = 1_500;
 
@@ -8,6 +8,7 @@ const aheadOfWallMicros = 5_000_000;
  * clock, each write advances it by only 1 µs.
  */
 const aheadOfHybridMicros = 500_000;
+const roundingMicros = 1_000;
 
 /**
  * Returns the next watermark, which is ahead of both the wall clock and the hybrid clock. The margin over the hybrid clock is
@@ -16,4 +17,12 @@ const aheadOfHybridMicros = 500_000;
  */
 export function nextWatermark(storedMicros: number, wallMicros: number, hybridMicros: number): number {
   return Math.max(wallMicros + aheadOfWallMicros, hybridMicros + aheadOfHybridMicros, storedMicros + 1);
+}
+
+/**
+ * Returns the time from which the hybrid clock continues after a restart. The watermark's usual lead is only a margin, so the clock
+ * resumes from the watermark only if the wall clock has fallen further behind it.
+ */
+export function resumedMicros(storedMicros: number, wallMicros: number): number {
+  return storedMicros - wallMicros > aheadOfWallMicros + roundingMicros ? storedMicros : 0;
 }

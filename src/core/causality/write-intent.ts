@@ -108,6 +108,8 @@ export interface WriteRules {
   readonly needsMajority?: boolean;
   /** The latest time that this node's hybrid clock has issued or adopted. */
   readonly hybridMicros?: number;
+  /** Returns true if a member doesn't report that it has outranked a write. */
+  readonly hasSilentMember?: (() => boolean) | undefined;
   /** An earlier attempt at this request, reported by another replica. */
   readonly attempt?: FoundAttempt | undefined;
   /** True if the cluster writes storage format 14. */

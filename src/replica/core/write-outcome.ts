@@ -25,6 +25,8 @@ export interface CoordinateOptions extends PeerRecords {
   readonly needsMajority?: boolean;
   /** Treats a corrupt local record as absent. Allowed only after requesting the record from the other replicas. */
   readonly forgetCorrupt: boolean;
+  /** See `WriteOperation.outranked`. */
+  readonly outranked?: Dot | undefined;
 }
 
 /** A version that this node created and stored, either now or during an earlier attempt of the same request. */
@@ -82,6 +84,17 @@ export interface Queued<Outcome> {
   readonly stored: Promise<void> | undefined;
 }
 
+export interface MergeOptions {
+  readonly sync: boolean;
+  readonly restoreCorrupt: boolean;
+  readonly unread?: boolean;
+  /** True if the record comes straight from the coordinator of a write. */
+  readonly isWrite?: boolean;
+  /** True if this replica is known to have no record for the key. */
+  readonly isNew?: boolean;
+  readonly mapVersion?: number;
+}
+
 export type MergedRecord =
   | {
       readonly kind: 'merged';
@@ -93,6 +106,8 @@ export type MergedRecord =
        * every write that this replica has seen, but still holds a superseded version.
        */
       readonly withoutReplaced?: Uint8Array;
+      /** Set if the bucket is last-write-wins, and this replica has kept a later version than the incoming one. */
+      readonly isOutranked?: true;
     }
   /** Nothing was stored, because the local record is corrupt and the incoming record may lack some of the lost versions. */
   | { readonly kind: 'corrupt' };

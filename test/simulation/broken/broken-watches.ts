@@ -22,8 +22,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [
       {
         file: 'src/watch/build-watch.ts',
-        was: 'nextName: () => clock.tick(0),',
-        becomes: 'nextName: () => 1,',
+        was: 'return logName;',
+        becomes: 'return 1;',
       },
     ],
   },

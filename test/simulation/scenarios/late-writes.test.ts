@@ -145,12 +145,21 @@ test("repeated resends keep the clock within the skew limit, and don't block oth
   await cluster.put('n2', 'other', 'v', { options: { startByMicros: await startDeadline(cluster) } });
 });
 
+/** Writes through n3 while its clock is ahead. The node has started alone, so no majority can correct its time. */
+async function putWhileAhead(cluster: SimulatedCluster, micros: number, attempt?: 'resent'): Promise<void> {
+  await cluster.advance(3_000);
+  await cluster.stop('n');
+  await cluster.start('n3');
+  const { clock } = cluster.node('n3').process;
+  clock.jump(micros);
+  await cluster.put('n3', 'k', 'v', at('one', attempt && { startAfterMicros: clock.wallMicros() }));
+  clock.jump(-micros);
+  await cluster.start('n1', 'n2');
+}
+
 test('no node offers a clock while one still carries the time of a wall clock that was far ahead', async () => {
   const cluster = await SimulatedCluster.start();
-  const { clock } = cluster.node('n3').process;
-  clock.jump(60_000_000);
-  await cluster.put('n3', 'k', 'v');
-  clock.jump(-60_000_000);
+  await putWhileAhead(cluster, 60_000_000);
   await cluster.advance(3_000);
   for (const { probes } of cluster.nodes) expect((await probes.probe({})).clockMicros).toBeUndefined();
   await cluster.advance(50_000);
@@ -160,10 +169,7 @@ test('no node offers a clock while one still carries the time of a wall clock th
 test('a node whose clock was far ahead raises an alarm until it is replaced', async () => {
   const cluster = await SimulatedCluster.start();
   const n3 = cluster.node('n3');
-  const jumpMicros = 8 * 3_600_000_000;
-  n3.process.clock.jump(jumpMicros);
-  await cluster.put('n3', 'k', 'v');
-  n3.process.clock.jump(-jumpMicros);
+  await putWhileAhead(cluster, 8 * 3_600_000_000);
   await cluster.advance(3_000);
   const alarm = /timestamps stay ahead until \d{4}-.*Z; until then, .*last-write-wins.*replace n3/;
   expect(n3.alarms).toMatch(alarm);
@@ -179,11 +185,7 @@ test('a node whose clock was far ahead raises an alarm until it is replaced', as
 
 test('a start deadline from a clock that was far ahead raises an alarm until all nodes have stopped', async () => {
   const cluster = await SimulatedCluster.start();
-  const { clock } = cluster.node('n3').process;
-  const jumpMicros = 8 * 3_600_000_000;
-  clock.jump(jumpMicros);
-  await cluster.put('n3', 'k', 'v', { options: { startAfterMicros: clock.wallMicros() } });
-  clock.jump(-jumpMicros);
+  await putWhileAhead(cluster, 8 * 3_600_000_000, 'resent');
   await cluster.advance(3_000);
   await cluster.restart('n1');
   await cluster.get('n1', 'k');

@@ -1,0 +1,29 @@
+/** The second step of a last-write-wins write that was outranked by a version which its coordinating replica had missed (ADR 4). */
+
+import { covers, type Dot, sameDot, timeMicrosMax } from './clocks.ts';
+import { decideWrite } from './coordinated-write.ts';
+import { contextOf, type VersionedRecord } from './record.ts';
+import type { WriteDecision, WriteIntent, WriteRules } from './write-intent.ts';
+
+/** `local` must include the records of a quorum, and `first` is the dot of the write's first version. */
+export function decideRestamp(
+  local: VersionedRecord | undefined,
+  intent: WriteIntent,
+  rules: WriteRules,
+  { first, fenceMicros }: { readonly first: Dot; readonly fenceMicros: number },
+): WriteDecision {
+  const latest = local?.versions[0];
+  // If the latest writer had seen the first version, a second one would undo that writer's change.
+  if (local && latest && (sameDot(latest.dot, first) || covers(latest.clock, first)))
+    return { kind: 'replayed', record: local, dot: first, context: contextOf(local) };
+  // Until the fence reaches the start deadline, the record has nothing that followed from a resend (start-window.ts).
+  const isFenced = fenceMicros >= (intent.startByMicros ?? 0);
+  return decideWrite(local, isFenced ? intent : { ...intent, startByMicros: undefined }, {
+    ...rules,
+    // The request history already has the first version.
+    requests: undefined,
+    attempt: undefined,
+    // The lowest timestamp that wins leaves the most room for writes that began in the meantime.
+    tick: (after) => Math.min(after + 1, timeMicrosMax),
+  });
+}
