@@ -26,6 +26,7 @@ type endpoint struct {
 	kv      kindredv1.KeyValueServiceClient
 	batcher *batcher // Nil if batching is off.
 	streams streamPool
+	watches streamPool
 	// leases carries the renewals and releases of locks, so that they never wait behind other calls.
 	leases streamPool
 	// expected is the identity that a discovered node must report, or zero if the endpoint needs no verification. reported
@@ -46,6 +47,10 @@ type endpoint struct {
 // connection window is the largest that the estimation would choose, and gRPC extends a stream's window to fit a larger
 // message. Stream channels keep the estimation, because their windows limit how much a slow consumer buffers.
 var fixedWindows = []grpc.DialOption{grpc.WithStaticConnWindowSize(16 << 20), grpc.WithStaticStreamWindowSize(4 << 20)}
+
+// watchWindows turns off the estimation for watches, whose small messages would each cost the node a ping. The stream
+// window limits how much a slow consumer buffers.
+var watchWindows = []grpc.DialOption{grpc.WithStaticConnWindowSize(16 << 20), grpc.WithStaticStreamWindowSize(256 << 10)}
 
 func dial(address string, o *options) (*endpoint, error) {
 	e, err := newEndpoint(address, o, false)
@@ -71,6 +76,7 @@ func newEndpoint(address string, o *options, discovered bool) (*endpoint, error)
 	e.conn, e.kv = conn, kindredv1.NewKeyValueServiceClient(conn)
 	opts = slices.Insert(opts, 0, grpc.WithTransportCredentials(o.credentials()))
 	e.streams.endpoint, e.streams.options, e.streams.idleTimeout = e, opts, streamIdleTimeout
+	e.watches.endpoint, e.watches.options, e.watches.idleTimeout = e, slices.Concat(watchWindows, opts), streamIdleTimeout
 	e.leases.endpoint, e.leases.options, e.leases.idleTimeout = e, slices.Concat(fixedWindows, opts), streamIdleTimeout
 	if o.batches() {
 		e.batcher = &batcher{streamGroup: streamGroup{messageBytesMax: batchMessageBytesMax, now: time.Now}, kv: e.kv, options: o}
@@ -79,7 +85,7 @@ func newEndpoint(address string, o *options, discovered bool) (*endpoint, error)
 }
 
 func (e *endpoint) close() error {
-	return errors.Join(e.conn.Close(), e.streams.close(), e.leases.close())
+	return errors.Join(e.conn.Close(), e.streams.close(), e.watches.close(), e.leases.close())
 }
 
 // usable reports whether a call would be sent immediately to a responsive node. It also reconnects an idle channel.

@@ -119,7 +119,11 @@ func readUntilSwitch[Message any](
 func readStream[Message any](
 	ctx context.Context, m *monitor, e *endpoint, kind streamKind, open opener[Message], take func(*Message) bool,
 ) (err error) {
-	conn, release, err := e.streams.acquire()
+	pool := &e.streams
+	if kind.watch {
+		pool = &e.watches
+	}
+	conn, release, err := pool.acquire()
 	if err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ const (
 	streamIdleTimeout = 30 * time.Second
 )
 
-// A streamPool holds the channels that carry one endpoint's watches, scans and pipelines. gRPC queues new calls while a
+// A streamPool holds the channels that carry one endpoint's watches, or its other streams. gRPC queues new calls while a
 // connection is at its stream limit, so long-lived streams must not share a connection with other calls.
 type streamPool struct {
 	endpoint    *endpoint

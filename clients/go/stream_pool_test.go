@@ -9,7 +9,7 @@ import (
 
 func TestStreamChannelsCloseWhenIdleOrWithTheClient(t *testing.T) {
 	c := dialNodes(t, []*fakeNode{startWatchNode(t, 1000)})
-	pool := &c.endpoints.all[0].streams
+	pool := &c.endpoints.all[0].watches
 	pool.idleTimeout = 0
 	for range streamsPerChannel {
 		holdWatch(t.Context(), t, c)

@@ -161,7 +161,7 @@ func TestCanceledStreamsLeaveNothingBehind(t *testing.T) {
 	}
 	c := dialNodes(t, []*fakeNode{startNode(t, configure), startNode(t, configure)})
 	for _, e := range c.endpoints.all {
-		e.streams.idleTimeout = 0
+		e.streams.idleTimeout, e.watches.idleTimeout = 0, 0
 	}
 	hasGoroutines := func() bool {
 		var profile strings.Builder
