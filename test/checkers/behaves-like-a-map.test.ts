@@ -16,7 +16,6 @@ function call(startMs: number, request: MapRequest, result?: MapCall['result']):
     endMs: startMs + 10,
     outcome: 'done',
     result,
-    clockErrorMs: 0,
     isLegacy: false,
   };
 }
@@ -32,7 +31,8 @@ const unknown = (made: MapCall): MapCall => failed('unknown', made);
 const retried = (made: MapCall): MapCall => ({ ...made, isRetried: true });
 const addMember = (atMs: number) => call(atMs, { kind: 'add', amount: 1, ttlMs: 100, isMember: true });
 const legacy = (made: MapCall): MapCall => ({ ...made, isLegacy: true });
-const skewed = (made: MapCall): MapCall => ({ ...made, clockErrorMs: 500 });
+const seen = (via: 'scan' | 'count' | 'watch', atMs: number, result?: MapCall['result']) =>
+  call(atMs, { kind: 'get', via }, result);
 
 /** Every history starts with a put of `a` that expires after 100 ms. */
 function symptomOf(calls: readonly MapCall[], more: Partial<MapHistory> = {}): string | undefined {
@@ -56,7 +56,7 @@ test.each<[string, MapCall[]]>([
   ['an unknown touch that brings a value back', [unknown(touch(20)), get(200), get(300, 'a')]],
   ['a retried increment that counts twice', [retried(add(200)), get(220, 1), get(240, 2)]],
   ['a retried member that comes back', [retried(addMember(200)), remove(220), get(240, 1)]],
-  ['a value that a wrong clock hides', [skewed(get(20)), get(40, 'a')]],
+  ['reads that agree', [seen('scan', 20, 'a'), seen('count', 40, true), seen('watch', 120)]],
   ['a sibling from an upgrade', [legacy(put(20, 'b')), failed('conflict', get(40))]],
   ['a touch that undoes a put in an upgrade', [put(20, 'b'), legacy(touch(25)), get(40, 'a')]],
 ])('accepts %s', (_, calls) => {
@@ -76,7 +76,11 @@ test.each<[string, MapCall[], string]>([
   ['an update that undoes a touch', [touch(20), replace(40, 'b'), get(500)], 'missing'],
   ['reads that go back', [{ ...put(20, 'b'), endMs: 90 }, get(30, 'b'), get(50, 'a')], 'no order'],
   ['a rejected write that is read', [failed('not-applied', put(20, 'b')), get(40, 'b')], 'wrong value'],
-  ['a value that a wrong clock destroys', [skewed(get(20)), get(40)], 'missing'],
+  ['a value that a wrong clock hides', [get(20), get(40, 'a')], 'missing'],
+  ['a watch that reports a live value as deleted', [seen('watch', 20)], 'missing'],
+  ['a count of an expired value', [seen('count', 200, true)], 'outlived'],
+  ['a count of a deleted value', [remove(20), seen('count', 40, true)], 'came back'],
+  ['a stale scan', [put(10, 'b'), seen('scan', 20, 'a')], 'wrong value'],
   ['a wrong value after an unknown write', [unknown(put(20, 'b')), get(40, 'c')], 'wrong value'],
   ['an unknown write that is undone', [unknown(put(20, 'b')), get(40, 'b'), get(60, 'a')], 'wrong value'],
   ['an unknown write that is read too early', [get(20, 'b'), unknown(put(40, 'b'))], 'wrong value'],
@@ -122,6 +126,6 @@ test('counts only the exemptions that a history needs', () => {
     symptomOf(calls);
     return Object.entries(takeUses()).filter(([, count]) => count > 0);
   };
-  expect(usedBy([retried(add(200)), skewed(get(220, 1))])).toEqual([]);
-  expect(usedBy([retried(add(200)), skewed(get(220, 2))])).toEqual([['retried-update', 1]]);
+  expect(usedBy([retried(add(200)), get(220, 1)])).toEqual([]);
+  expect(usedBy([retried(add(200)), get(220, 2)])).toEqual([['retried-update', 1]]);
 });

@@ -1,6 +1,7 @@
 /**
  * Compares what a program sees through the typed client with a plain map that has TTLs. Calls that don't overlap must behave exactly
- * like that map, and overlapping calls must behave like it in some order. A touch changes only an expiration time.
+ * like that map, and overlapping calls must behave like it in some order. A touch changes only an expiration time. Scans, counts and
+ * watches must agree with gets, whatever one node's clock shows.
  *
  * The checker knows nothing about versions or replicas. A write with an unknown outcome may take effect at any later time,
  * or never. Apart from those writes, it assumes that no two overlap in a bucket with siblings, where they would rightly conflict.
@@ -14,7 +15,9 @@ export type MapValue = string | number | undefined;
 
 /** A TTL is infinite if the value never expires. */
 export type MapRequest =
-  | { readonly kind: 'get' | 'delete' }
+  /** A count returns true instead of the value. */
+  | { readonly kind: 'get'; readonly via?: 'scan' | 'count' | 'watch' }
+  | { readonly kind: 'delete' }
   | { readonly kind: 'put'; readonly value: string; readonly ttlMs: number }
   /** The write of an update that found a value. It keeps the expiration time. */
   | { readonly kind: 'replace'; readonly value: string }
@@ -28,8 +31,6 @@ export type MapCall = MapRequest & {
   readonly outcome: 'done' | 'conflict' | 'not-applied' | 'unknown';
   /** What a get or a touch returned, or the message of an error. */
   readonly result?: MapValue | boolean;
-  /** The largest error of a clock that decides about expiry. */
-  readonly clockErrorMs: number;
   /** True until an upgrade has finished. Such a call has only the guarantees of release 0.6.0. */
   readonly isLegacy: boolean;
   /** True if the client sent the call again because a node had failed. */
@@ -42,6 +43,8 @@ export interface MapHistory {
   readonly policy: 'siblings' | 'last-write-wins' | 'linearizable';
   /** How long a value may outlive its TTL, because linearizable buckets don't count downtime. */
   readonly lateMs: number;
+  /** How precisely a heartbeat measures another node's clock. It doesn't depend on how wrong any clock is. */
+  readonly precisionMs?: number;
   readonly calls: readonly MapCall[];
 }
 
@@ -69,7 +72,6 @@ const exemptions = [
   'overlapped-touch',
   'put-in-0.6.0',
   'touch-before-format-14',
-  'wrong-clock',
   'late-expiry',
 ] as const;
 
@@ -206,7 +208,7 @@ function statesAfterLate(state: State, write: MapCall, next: MapCall, rules: Rul
 /** Returns the states that the call can leave, or none if its result is impossible. */
 function statesAfter(state: State, call: MapCall, group: readonly MapCall[], rules: Rules): readonly State[] {
   const { policy, allowed } = rules;
-  const clockErrorMs = clockErrorOf(call, rules);
+  const errorMs = errorMsOf(rules);
   const excusesPuts = allowed.has('put-in-0.6.0');
   const created = (value: MapValue, ttlMs: number): Entry => ({
     value,
@@ -221,8 +223,8 @@ function statesAfter(state: State, call: MapCall, group: readonly MapCall[], rul
   if (call.outcome === 'done' && call.kind === 'delete') return [absent];
   if (state === 'unspecified') return [state];
 
-  const mayBeLive = state.value !== undefined && call.startMs - clockErrorMs <= state.latestMs;
-  const mayBeGone = state.value === undefined || call.endMs + clockErrorMs >= state.earliestMs;
+  const mayBeLive = state.value !== undefined && call.startMs - errorMs <= state.latestMs;
+  const mayBeGone = state.value === undefined || call.endMs + errorMs >= state.earliestMs;
   // In release 0.6.0, a put can leave the old value as a sibling, which may outlive the new one.
   if (excusesPuts && state.isLegacy && policy === 'siblings' && (mayBeGone || call.outcome === 'conflict'))
     return ['unspecified'];
@@ -230,8 +232,8 @@ function statesAfter(state: State, call: MapCall, group: readonly MapCall[], rul
 
   const ifLive = (...states: State[]): State[] => (mayBeLive ? states : []);
   const ifGone = (...states: State[]): State[] => (mayBeGone ? states : []);
-  // In other buckets, and in release 0.6.0, the next node's clock may be behind.
-  const gone = policy === 'linearizable' && !(call.isLegacy && allowed.has('wrong-clock')) ? absent : state;
+  // Only a linearizable key's leader makes an expiry final. Other nodes can disagree about that very moment.
+  const gone = policy === 'linearizable' && !('via' in call) ? absent : state;
   switch (call.kind) {
     case 'touch': {
       if (call.result === false) return ifGone(gone);
@@ -253,18 +255,18 @@ function statesAfter(state: State, call: MapCall, group: readonly MapCall[], rul
       ];
     default:
       if (call.result === undefined) return ifGone(gone);
-      return call.result === state.value ? ifLive(state) : [];
+      return call.result === true || call.result === state.value ? ifLive(state) : [];
   }
 }
 
 function expiryOf(call: MapCall, ttlMs: number, rules: Rules): Pick<Entry, 'earliestMs' | 'latestMs'> {
-  const errorMs = clockErrorOf(call, rules);
+  const errorMs = errorMsOf(rules);
   const lateMs = rules.allowed.has('late-expiry') ? rules.lateMs : 0;
   return { earliestMs: call.startMs + ttlMs - errorMs, latestMs: call.endMs + ttlMs + errorMs + lateMs };
 }
 
-function clockErrorOf({ clockErrorMs }: MapCall, { allowed }: Rules): number {
-  return roundingMs + (allowed.has('wrong-clock') ? clockErrorMs : 0);
+function errorMsOf({ precisionMs = 0 }: Rules): number {
+  return roundingMs + precisionMs;
 }
 
 function symptomOf(states: readonly State[], group: readonly MapCall[]): string {
@@ -281,7 +283,7 @@ function symptomOf(states: readonly State[], group: readonly MapCall[]): string 
 
 export function callText(call: MapCall): string {
   const words = [
-    `${call.startMs.toFixed(1)} to ${call.endMs.toFixed(1)} ms: ${call.kind}`,
+    `${call.startMs.toFixed(1)} to ${call.endMs.toFixed(1)} ms: ${('via' in call && call.via) || call.kind}`,
     'value' in call && call.value,
     'amount' in call && `${call.amount}`,
     'ttlMs' in call && Number.isFinite(call.ttlMs) && `for ${call.ttlMs} ms`,

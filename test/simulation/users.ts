@@ -39,6 +39,10 @@ const reclaimedWithinMs = 300_000;
 const finishedWithinMs = 120_000;
 /** How late a linearizable value may expire without any downtime. */
 const linearizableLateMs = 500;
+/** The longest time that a heartbeat or its response takes to reach the lagging replica. */
+const heartbeatTripMs = 45;
+/** How far a watch may be behind while all nodes are up. */
+const watchLagMs = 750;
 
 export class Users {
   readonly #deps: UsersDependencies;
@@ -61,24 +65,17 @@ export class Users {
   }
 
   async work(): Promise<void> {
-    const { time, plan } = this.#deps;
+    const { time } = this.#deps;
     const startMs = time.nowMs;
-    // Only linearizable buckets promise anything about a write through a node whose clock is wrong.
-    const clockStepMs =
-      plan.faults.find(({ kind }) => kind === 'clock-step')?.atMs ?? Number.POSITIVE_INFINITY;
     const repeat = async (bucket: string, program: (bucket: string) => Steps): Promise<void> => {
-      const spanMs = Math.min(
-        this.#plan.spanMs,
-        isLinearizableBucket(bucket) ? longMs : clockStepMs - shortMs,
-      );
       for (;;) {
         for (const step of program.call(this, bucket)) {
           await step;
-          if (time.nowMs >= startMs + spanMs && !this.#deps.isChanging()) return;
+          if (time.nowMs >= startMs + this.#plan.spanMs && !this.#deps.isChanging()) return;
         }
       }
     };
-    const programs = [this.#edit, this.#count, this.#cache, this.#logIn];
+    const programs = [this.#edit, this.#count, this.#cache, this.#logIn, this.#follow];
     await this.#finish([
       ...buckets.flatMap((bucket) => programs.map((program) => repeat(bucket, program))),
       repeat('short-lived', this.#edit),
@@ -92,10 +89,10 @@ export class Users {
 
   /** Reads every key once more, and checks all calls. */
   async check(): Promise<readonly Violation[]> {
-    // A node whose clock was just corrected misjudges the cluster's time until its next heartbeats.
-    if (this.#plan.story === 'wrong-clock') await this.#finish([sleep(this.#deps.env.timers, shortMs)]);
     await this.#readAll(this.#keys);
-    const { faults } = this.#deps.plan;
+    const { faults, clocks } = this.#deps.plan;
+    const hasWrongClock =
+      faults.some(({ kind }) => kind === 'clock-step') || clocks.some((clock) => clock.wallOffsetMicros !== 0);
     const downMs = faults.reduce(
       (sum, fault) => sum + ('downMs' in fault ? Math.min(fault.downMs, sessionMs) : 0),
       0,
@@ -106,7 +103,8 @@ export class Users {
       const policy = isLinearizableBucket(bucket) ? 'linearizable' : conflictPolicyOf(bucket);
       const lateMs = policy === 'linearizable' ? linearizableLateMs + downMs : 0;
       const known = isCut ? calls.map(withUncertainRetry) : calls;
-      this.#violations.push(...behavesLikeAMap({ bucket, key, policy, lateMs, calls: known }));
+      const precisionMs = hasWrongClock && policy !== 'linearizable' ? heartbeatTripMs : 0;
+      this.#violations.push(...behavesLikeAMap({ bucket, key, policy, lateMs, precisionMs, calls: known }));
       const failed = (this.#plan.story === 'lag' ? calls : calls.slice(-1)).find(
         ({ outcome }) => outcome === 'unknown' || outcome === 'not-applied',
       );
@@ -131,6 +129,7 @@ export class Users {
     const { random } = this.#deps;
     const key = this.#newKey(bucket, 'edited', 'value');
     const get = () => key.get();
+    const read = () => random.pick([get, get, get, () => key.scan(), () => key.count()])();
     const put = () => key.put(random.pick([undefined, shortMs, shortMs, longMs]));
     const touch = () => key.touch(random.pick([shortMs, longMs, Number.POSITIVE_INFINITY]));
     // An update keeps the later of two expiration times, so the touches that overlap it never shorten the TTL.
@@ -142,19 +141,19 @@ export class Users {
       () => touch().then(touch),
       () => key.delete(),
       () => key.update(),
-      () => key.update(this.#now(bucket).isLegacy ? undefined : extend),
+      () => key.update(this.#now().isLegacy ? undefined : extend),
       () => this.#overlap(put, touch, get),
       () => this.#overlap(touch, touch, touch),
       () => this.#overlap(() => key.delete(), touch),
-      () => (this.#now(bucket).isLegacy ? key.update() : this.#overlap(() => key.update(), extend)),
+      () => (this.#now().isLegacy ? key.update() : this.#overlap(() => key.update(), extend)),
     ];
     yield put();
     for (let step = 0; step < 5; step++) {
       yield random.pick(steps)();
-      if (random.percent(70)) yield get();
+      if (random.percent(70)) yield read();
       if (random.percent(60)) continue;
       yield this.#pause(2 * shortMs);
-      yield get();
+      yield read();
     }
   }
 
@@ -163,13 +162,13 @@ export class Users {
     const { random, time } = this.#deps;
     const type = random.pick(['counter', 'set'] as const);
     const key = this.#newKey(bucket, type, type);
-    if (type === 'set' && !this.#now(bucket).isLegacy) yield key.removeNothing();
+    if (type === 'set' && !this.#now().isLegacy) yield key.removeNothing();
     const add = () => key.add(sessionMs);
     const untilMs = time.nowMs + shortMs;
     yield add();
     while (time.nowMs < untilMs) {
       yield random.percent(20) ? this.#overlap(add, () => key.touch(longMs)) : add();
-      yield key.get();
+      yield random.percent(80) ? key.get() : key.count();
       yield this.#pause(shortMs);
     }
     if (random.percent(20)) yield key.delete();
@@ -182,8 +181,7 @@ export class Users {
     const type = random.percent(20) ? 'set' : 'value';
     const key = this.#newKey(bucket, 'cached', type);
     yield type === 'set' ? key.add(shortMs) : key.put(random.pick([shortMs, sessionMs]));
-    // A leader whose clock is ahead stamps a later expiration time, and the sweep waits for that time.
-    if (this.#wallErrorMs < shortMs) this.#abandoned.push(key);
+    this.#abandoned.push(key);
     yield this.#pause(2 * shortMs);
   }
 
@@ -205,6 +203,21 @@ export class Users {
     yield key.put(sessionMs);
     yield this.#pause(2 * shortMs);
     yield key.touch(longMs);
+  }
+
+  /** Watches a value while it is replaced, extended, deleted or left to expire. */
+  *#follow(bucket: string): Steps {
+    const { random, env, plan } = this.#deps;
+    const key = this.#newKey(bucket, 'watched', 'value');
+    const put = () => key.put(random.pick([shortMs, longMs]));
+    const change = random.pick([put, put, () => key.touch(longMs), () => key.delete()]);
+    const isCalm = plan.faults.every(({ kind }) => kind === 'slow-link' || kind === 'clock-step');
+    const lagMs = isCalm && plan.reconfiguration === undefined ? watchLagMs : Number.POSITIVE_INFINITY;
+    yield put();
+    yield key.watch(async () => {
+      await change();
+      await sleep(env.timers, watchLagMs + random.between(1, 2 * shortMs));
+    }, lagMs);
   }
 
   /** Waits until the abandoned values have left the disks of these nodes. */
@@ -251,28 +264,20 @@ export class Users {
   }
 
   #newKey(bucket: string, name: string, type: KeyType): TypedKey {
-    const key = new TypedKey(bucket, `${name}-${this.#keys.length}`, type, {
+    const key = new TypedKey(bucket, `${name}-${this.#keys.length}.`, type, {
       client: () => this.#deps.random.pick(this.#clients),
-      now: () => this.#now(bucket),
+      now: () => this.#now(),
     });
     this.#keys.push(key);
     return key;
   }
 
-  #now(bucket: string): Moment {
+  #now(): Moment {
     const { cluster, plan, time } = this.#deps;
     const upgraded = cluster.serving.filter(({ program }) => program === thisRelease);
     if (this.#plan.story === 'upgrade' && upgraded.length < plan.nodes.length)
       this.#legacyUntilMs = time.nowMs + adoptedWithinMs;
-    const clockErrorMs = isLinearizableBucket(bucket) ? 0 : this.#wallErrorMs;
-    return { atMs: time.nowMs, clockErrorMs, isLegacy: time.nowMs < this.#legacyUntilMs };
-  }
-
-  get #wallErrorMs(): number {
-    const { cluster, env } = this.#deps;
-    return Math.max(
-      ...cluster.wallClocksMs.map((wallMs) => Math.abs(wallMs - env.clock.wallMicros() / 1_000)),
-    );
+    return { atMs: time.nowMs, isLegacy: time.nowMs < this.#legacyUntilMs };
   }
 
   #violate(checker: string, { bucket, key }: TypedKey, message: string): void {

@@ -6,7 +6,7 @@ import type { KindredError } from '../../clients/typescript/src/error.ts';
 import type { MapCall, MapRequest } from '../checkers/behaves-like-a-map.ts';
 import { defaultTtlMs } from './workload-buckets.ts';
 
-export interface Moment extends Pick<MapCall, 'clockErrorMs' | 'isLegacy'> {
+export interface Moment extends Pick<MapCall, 'isLegacy'> {
   readonly atMs: number;
 }
 
@@ -53,6 +53,56 @@ export class TypedKey {
           return (await this.#deps.client().set(bucket, key).values()).size || undefined;
       }
     });
+  }
+
+  /** Reads a plain value with a scan. No key is a prefix of another. */
+  scan(): Promise<void> {
+    return this.#record({ kind: 'get', via: 'scan' }, async () => {
+      const entries = await Array.fromAsync(this.#typed().list(this.key));
+      return entries.map(({ value }) => value.name).join() || undefined;
+    });
+  }
+
+  count(): Promise<void> {
+    return this.#record({ kind: 'get', via: 'count' }, async () => {
+      const count = await this.#deps.client().count(this.bucket, { prefix: this.key });
+      return count === 1 || count || undefined;
+    });
+  }
+
+  /**
+   * Keeps a copy of a plain value with a watch while `during` runs. The copy must be current when the watch has synced, and at most
+   * `lagMs` old at the end. Each event must show a state that the key had during the watch.
+   */
+  async watch(during: () => Promise<void>, lagMs: number): Promise<void> {
+    const request = { kind: 'get', via: 'watch' } as const;
+    const start = this.#deps.now();
+    const controller = new AbortController();
+    const started = Promise.withResolvers<void>();
+    let copy: string | undefined;
+    let isSynced = false;
+    const observe = (since: Moment): void => this.#push(request, since, { outcome: 'done', result: copy });
+    const watching = endingOf(async () => {
+      const options = { reportExpiry: true, signal: controller.signal };
+      for await (const event of this.#typed().watchKey(this.key, options)) {
+        if (event.kind === 'error') throw event.error;
+        const before = copy;
+        if (event.kind === 'change') copy = event.value?.name;
+        else isSynced = event.kind === 'synced';
+        if (event.kind === 'gap') copy = undefined;
+        // A watch that switches replicas can replay older values, but it must not invent a deletion.
+        if (event.kind === 'synced' || (isSynced && before !== undefined && copy === undefined)) observe(start);
+        if (isSynced) started.resolve();
+      }
+    }).finally(() => {
+      isSynced = false;
+    });
+    if (await Promise.race([started.promise.then(() => true), watching.then(() => false)])) await during();
+    const end = this.#deps.now();
+    if (isSynced) observe({ ...start, atMs: Math.max(start.atMs, end.atMs - lagMs) });
+    else this.#push(request, start, { outcome: 'not-applied', result: 'not synced' });
+    controller.abort();
+    await watching;
   }
 
   put(ttlMs?: number): Promise<void> {
@@ -127,9 +177,8 @@ export class TypedKey {
 
   #push(request: MapRequest, start: Moment, ending: Ending): void {
     const end = this.#deps.now();
-    const clockErrorMs = Math.max(start.clockErrorMs, end.clockErrorMs);
     const { atMs: startMs, isLegacy } = start;
-    this.calls.push({ ...request, ...ending, startMs, endMs: end.atMs, clockErrorMs, isLegacy });
+    this.calls.push({ ...request, ...ending, startMs, endMs: end.atMs, isLegacy });
   }
 }
 

@@ -27,6 +27,7 @@ const campaigns = [
     { profile: 'machines', gate: 7 },
     { profile: 'backups', gate: 3 },
     { profile: 'users', gate: 7 },
+    { profile: 'user-clocks', gate: 5 },
     { profile: 'foundings', gate: 12 },
   ].map(({ profile, gate }) => ({
     name: `seeds-${profile}`,

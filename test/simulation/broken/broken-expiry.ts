@@ -64,6 +64,28 @@ export const brokenExpiry: readonly BrokenVersion[] = [
     ],
   },
   {
+    name: 'slow-clock-ends-sessions',
+    bug: 'A node whose clock is behind the majority adds TTLs to its own time, so its puts and touches end values early.',
+    repeats: 'Release 0.7.0',
+    profile: 'user-clocks',
+    patches: [
+      { file: 'src/core/causality/cluster-time.ts', was: 'Math.max(own, majority.earliestMicros)', becomes: 'own' },
+    ],
+  },
+  {
+    name: 'watch-trusts-own-clock',
+    bug: 'A watch through a node whose clock is ahead reports live keys as deleted.',
+    repeats: 'Release 0.7.0',
+    profile: 'user-clocks',
+    patches: [
+      {
+        file: 'src/watch/api/client-watch.ts',
+        was: 'this.#deps.clusterTime.nowMicros()',
+        becomes: 'this.#deps.env.clock.wallMicros()',
+      },
+    ],
+  },
+  {
     name: 'reclaiming-trusts-own-clock',
     bug: 'A node whose clock is ahead drops live values, and its tombstones spread to the other replicas.',
     repeats: 'Data loss through TTLs after a clock jump',
@@ -72,7 +94,12 @@ export const brokenExpiry: readonly BrokenVersion[] = [
       {
         file: 'src/repair/expiry/expiry-sweep.ts',
         was: 'this.#deps.confirmedMicros()',
-        becomes: 'wallSecond * 1e6',
+        becomes: 'nowSecond * 1e6',
+      },
+      {
+        file: 'src/repair/expiry/expiry-sweep.ts',
+        was: 'this.#deps.clusterTime.nowMicros()',
+        becomes: 'this.#deps.env.clock.wallMicros()',
       },
       {
         file: 'src/repair/expiry/expired-values.ts',

@@ -47,6 +47,7 @@ const shares: Readonly<Record<PlanProfile, number>> = {
   combinations: 0,
   machines: 0,
   users: 0,
+  'user-clocks': 0,
   foundings: 0,
 };
 /** The percentage of all seeds that have membership changes. */

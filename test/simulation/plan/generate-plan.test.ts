@@ -54,6 +54,7 @@ test('every profile gets its share of seeds, without affecting the mixed plans',
             'combinations',
             'machines',
             'users',
+            'user-clocks',
             'foundings',
           ].includes(profile),
       )

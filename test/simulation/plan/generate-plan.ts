@@ -44,7 +44,7 @@ import {
   withRollingUpgrade,
   withTransactors,
 } from './transaction-clients.ts';
-import { usersPlanOf } from './user-stories.ts';
+import { userClocksPlanOf, usersPlanOf } from './user-stories.ts';
 import { outageStoryOf, withOutageStory } from './watch-outages.ts';
 import { watchStoryOf, withWatchStory } from './watch-stories.ts';
 import { withRangeDeleters, withScanners, withWatchers } from './whole-bucket-clients.ts';
@@ -167,6 +167,7 @@ export function planOf(seed: number, about?: PlanProfile): SeedPlan {
 
 function profilePlanOf(seed: number, about: PlanProfile | undefined): SeedPlan {
   if (about === 'users') return withLateFounder(usersPlanOf(seed));
+  if (about === 'user-clocks') return userClocksPlanOf(seed);
   if (about === 'foundings') return foundingPlanOf(seed);
   if (about === 'regions') return regionsPlanOf(seed, (base) => planOf(seed, base));
   if (about === 'combinations') return combinationsPlanOf(seed, (base) => planOf(seed, base));
@@ -315,6 +316,7 @@ function drawFaultsOf(
     case 'combinations':
     case 'machines':
     case 'users':
+    case 'user-clocks':
     case 'foundings':
     case 'mixed':
     case 'updates':

@@ -114,6 +114,7 @@ const planProfile = z.enum([
   'combinations',
   'machines',
   'users',
+  'user-clocks',
   'foundings',
   'regions',
 ]);

@@ -36,6 +36,7 @@ type Drawn = Exclude<
   | 'combinations'
   | 'machines'
   | 'users'
+  | 'user-clocks'
   | 'foundings'
 >;
 

@@ -252,6 +252,7 @@ export type PlanProfile =
   | 'combinations'
   | 'machines'
   | 'users'
+  | 'user-clocks'
   | 'foundings'
   | 'regions';
 

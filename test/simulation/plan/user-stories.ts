@@ -1,4 +1,4 @@
-/** The plans of the profile `users`. Consecutive seeds run the scenarios in rotation, and one replica lags in all of them. */
+/** The plans of the profiles `users` and `user-clocks`. Consecutive seeds run the scenarios in rotation, and one replica lags in all of them. */
 
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { calmDisk, calmNetwork } from '../world/test-world.ts';
@@ -12,13 +12,36 @@ interface Story extends Omit<UsersPlan, 'story'> {
 }
 
 const usersStream = 0x1_0000_0000 * 0x7573;
+const clocksStream = 0x1_0000_0000 * 0x7563;
 /** A fault of this length lasts until all faults end. */
 const wholeRunMs = 1_000_000;
 const newNode = 'n5';
+const hourMs = 3_600_000;
 
-export function usersPlanOf(seed: number): SeedPlan {
+/** Release 0.6.0 trusts its own clock. */
+const clockStories = userStories.filter((story) => story !== 'upgrade' && story !== 'wrong-clock');
+
+/** The profile `user-clocks` adds one wrong clock to a scenario. It is wrong from the start, or jumps and may be corrected again. */
+export function userClocksPlanOf(seed: number): SeedPlan {
+  const plan = usersPlanOf(seed, clockStories);
+  const { story, spanMs } = plan.users as UsersPlan;
+  const random = new SeededRandom(seed + clocksStream);
+  const node = random.pick(plan.nodes);
+  const byMs = random.pick([-1, 1]) * random.between(1, random.pick([2_000, 20_000, hourMs, hourMs, hourMs]));
+  // Two clocks that disagree can't confirm the time for reclaiming.
+  const base: SeedPlan = { ...plan, profile: 'user-clocks', users: { story, spanMs } };
+  if (random.percent(30)) {
+    const wrong = { node, wallOffsetMicros: byMs * 1_000, driftPpm: 0 };
+    return { ...base, clocks: plan.clocks.map((clock) => (clock.node === node ? wrong : clock)) };
+  }
+  const [atMs, forMs] = [random.between(0, 5_000), random.pick([random.between(100, 4_000), wholeRunMs])];
+  const id = plan.faults.length;
+  return { ...base, faults: [...plan.faults, { id, kind: 'clock-step', atMs, nodes: [node], byMs, forMs }] };
+}
+
+export function usersPlanOf(seed: number, stories: readonly UsersPlan['story'][] = userStories): SeedPlan {
   const random = new SeededRandom(seed + usersStream);
-  const story = userStories[seed % userStories.length] as UsersPlan['story'];
+  const story = stories[seed % stories.length] as UsersPlan['story'];
   const hasFour = (story === 'lag' || story === 'resize') && random.percent(50);
   const members = ['n1', 'n2', 'n3', ...(hasFour ? ['n4'] : [])];
   const { faults = [], act, ...users } = drawStory(random, story, members);

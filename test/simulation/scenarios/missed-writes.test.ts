@@ -74,6 +74,7 @@ test('an expired count does not return from a replica that missed its collection
   await cluster.until(() => !cluster.holders('k').some((node) => node !== 'n3'));
   // With the default grace period, days would have passed.
   for (const id of cluster.ids) cluster.node(id).process.clock.jump(2 * 86_400_000_000);
+  await cluster.advance(1_000);
   await add('k', 3_600);
   await keyValue.touch({ key: keyOf('k'), ...ttl(3_600) });
   await cluster.start('n3');

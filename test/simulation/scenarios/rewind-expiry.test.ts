@@ -21,6 +21,7 @@ test('a node whose clock is ahead does not make --missing-only overwrite a key',
   await store.backUp();
   await store.put('session', 'new', ttl(600));
   store.cluster.node('n1').process.clock.jump(3_600_000_000);
+  await store.cluster.advance(1_000);
   await store.rewind({
     missingOnly: true,
     nowMicros: () => store.cluster.node('n2').process.clock.wallMicros(),
