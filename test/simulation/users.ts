@@ -92,7 +92,8 @@ export class Users {
     await this.#readAll(this.#keys);
     const { faults, clocks } = this.#deps.plan;
     const hasWrongClock =
-      faults.some(({ kind }) => kind === 'clock-step') || clocks.some((clock) => clock.wallOffsetMicros !== 0);
+      faults.some(({ kind }) => kind === 'clock-step') ||
+      clocks.some((clock) => clock.wallOffsetMicros !== 0);
     const downMs = faults.reduce(
       (sum, fault) => sum + ('downMs' in fault ? Math.min(fault.downMs, sessionMs) : 0),
       0,

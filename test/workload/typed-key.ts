@@ -91,7 +91,8 @@ export class TypedKey {
         else isSynced = event.kind === 'synced';
         if (event.kind === 'gap') copy = undefined;
         // A watch that switches replicas can replay older values, but it must not invent a deletion.
-        if (event.kind === 'synced' || (isSynced && before !== undefined && copy === undefined)) observe(start);
+        if (event.kind === 'synced' || (isSynced && before !== undefined && copy === undefined))
+          observe(start);
         if (isSynced) started.resolve();
       }
     }).finally(() => {

@@ -45,7 +45,7 @@ export interface TombstoneRules {
   /** The hybrid clock. */
   readonly nowMicros: number;
   readonly clusterMicros: number;
-  /** The wall-clock time, ignoring recent forward jumps (steady-clock.ts). */
+  /** The cluster's time, ignoring recent forward jumps (steady-clock.ts). */
   readonly steadyMicros: number;
   /** This store's running time. */
   readonly nowMs: number;

@@ -69,7 +69,11 @@ export const brokenExpiry: readonly BrokenVersion[] = [
     repeats: 'Release 0.7.0',
     profile: 'user-clocks',
     patches: [
-      { file: 'src/core/causality/cluster-time.ts', was: 'Math.max(own, majority.earliestMicros)', becomes: 'own' },
+      {
+        file: 'src/core/causality/cluster-time.ts',
+        was: 'Math.max(own, majority.earliestMicros)',
+        becomes: 'own',
+      },
     ],
   },
   {

@@ -256,8 +256,8 @@ export interface RewindRequest {
    */
   ifAbsent: boolean;
   /**
-   * The time that decides which values have expired. It must be between the years 1970 and 2112. Default: the clock of
-   * the node.
+   * The time that decides which values have expired. It must be between the years 1970 and 2112. Default: the time of
+   * the cluster.
    */
   time:
     | Timestamp

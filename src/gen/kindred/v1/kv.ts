@@ -172,7 +172,7 @@ export interface PutRequest {
   expiry:
     | //
     /**
-     * How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+     * How long after the write the version expires, as measured by the cluster's time. The TTL must be
      * greater than zero and at most 100 years.
      */
     { $case: "ttl"; value: Duration }
@@ -420,7 +420,7 @@ export interface TouchRequest {
   expiry:
     | //
     /**
-     * How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+     * How long after the touch the key expires, as measured by the cluster's time. The TTL must be greater
      * than zero and at most 100 years.
      */
     { $case: "ttl"; value: Duration }

@@ -567,7 +567,7 @@ type isPutRequest_Expiry interface {
 }
 
 type PutRequest_Ttl struct {
-	// How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+	// How long after the write the version expires, as measured by the cluster's time. The TTL must be
 	// greater than zero and at most 100 years.
 	Ttl *durationpb.Duration `protobuf:"bytes,6,opt,name=ttl,proto3,oneof"`
 }
@@ -1304,7 +1304,7 @@ type isTouchRequest_Expiry interface {
 }
 
 type TouchRequest_Ttl struct {
-	// How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+	// How long after the touch the key expires, as measured by the cluster's time. The TTL must be greater
 	// than zero and at most 100 years.
 	Ttl *durationpb.Duration `protobuf:"bytes,2,opt,name=ttl,proto3,oneof"`
 }

@@ -215,7 +215,7 @@ class PutRequest(_message.Message):
 
     @_builtins.property
     def ttl(self) -> _duration_pb2.Duration:
-        """How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+        """How long after the write the version expires, as measured by the cluster's time. The TTL must be
         greater than zero and at most 100 years.
         """
 
@@ -633,7 +633,7 @@ class TouchRequest(_message.Message):
 
     @_builtins.property
     def ttl(self) -> _duration_pb2.Duration:
-        """How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+        """How long after the touch the key expires, as measured by the cluster's time. The TTL must be greater
         than zero and at most 100 years.
         """
 

@@ -1882,7 +1882,7 @@ pub mod put_request {
     /// When the new version expires. Default: after `Bucket.default_ttl`, or never if the bucket has no default TTL.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Expiry {
-        /// How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+        /// How long after the write the version expires, as measured by the cluster's time. The TTL must be
         /// greater than zero and at most 100 years.
         #[prost(message, tag="6")]
         Ttl(::prost_types::Duration),
@@ -2089,7 +2089,7 @@ pub mod touch_request {
     /// linearizable buckets, a leader that runs a release before 0.6.0 only extends the key's lifetime.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Expiry {
-        /// How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+        /// How long after the touch the key expires, as measured by the cluster's time. The TTL must be greater
         /// than zero and at most 100 years.
         #[prost(message, tag="2")]
         Ttl(::prost_types::Duration),

@@ -1,0 +1,117 @@
+// @module-tag slow
+
+/** The cluster's time when no majority is at hand, and the cases in which a wrong clock still decides. */
+
+import { expect, test } from 'vitest';
+import { WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
+import { at, collect, ifAbsent, ttl } from './harness/requests.ts';
+import { locks } from './harness/settings.ts';
+import { SimulatedCluster } from './harness/simulated-cluster.ts';
+
+const hourMicros = 3_600_000_000;
+const inDoubt = { message: expect.stringContaining('no majority of the clocks') };
+const buckets = [{ name: 'default' }, locks];
+let cluster: SimulatedCluster;
+
+/** Sets the nodes' clocks forward, and waits for a heartbeat. */
+function jump(byMicros: number, ...ids: readonly string[]): Promise<void> {
+  for (const id of ids) cluster.node(id).process.clock.jump(byMicros);
+  return cluster.advance(1_000);
+}
+
+async function count(via: string): Promise<number> {
+  const responses = await collect(cluster.node(via).keyValue.scan({ range: { bucket: 'default' } }));
+  return responses.flatMap(({ rows }) => rows).length;
+}
+
+test.each([hourMicros, -hourMicros])(
+  'a node whose clock jumps by %d µs while another is down keeps the time of the majority',
+  async (byMicros) => {
+    cluster = await SimulatedCluster.start();
+    await cluster.stop('n3');
+    await jump(byMicros, 'n2');
+    await cluster.put('n2', 'k', 'v', ttl(10));
+    expect([await cluster.get('n1', 'k'), await cluster.get('n2', 'k')]).toEqual([['v'], ['v']]);
+    expect(await count('n2')).toBe(1);
+    await cluster.advance(10_100);
+    expect([await cluster.get('n1', 'k'), await cluster.get('n2', 'k')]).toEqual([[], []]);
+  },
+);
+
+test('a node that is cut off keeps the time of the majority', async () => {
+  cluster = await SimulatedCluster.start();
+  await jump(hourMicros, 'n3');
+  await cluster.put('n1', 'k', 'v', { ...ttl(600), ...at('all') });
+  await cluster.cut('n3');
+  expect(await cluster.get('n3', 'k', at('one'))).toEqual(['v']);
+});
+
+test('a node that starts with a wrong clock and reaches only one peer rejects what depends on the time', async () => {
+  cluster = await SimulatedCluster.start({ buckets });
+  await cluster.put('n1', 'session', 'v', { ...ttl(600), ...at('all') });
+  await cluster.stop('n2', 'n3');
+  await jump(hourMicros, 'n2');
+  await cluster.start('n2');
+  await expect(cluster.get('n2', 'session')).rejects.toMatchObject(inDoubt);
+  await expect(count('n2')).rejects.toMatchObject(inDoubt);
+  await expect(cluster.put('n2', 'other', 'v', ttl(600))).rejects.toMatchObject({
+    ...inDoubt,
+    detail: { writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED },
+  });
+  await cluster.put('n2', 'lasting', 'v');
+  expect([await cluster.get('n2', 'lasting'), await cluster.get('n1', 'session')]).toEqual([['v'], ['v']]);
+
+  await cluster.put('n2', 'locks:job', 'ann', { ...ttl(10), ...ifAbsent });
+  await cluster.advance(4_000);
+  await cluster.start('n3');
+  expect(await cluster.get('n2', 'session')).toEqual(['v']);
+  expect(await cluster.get('n2', 'locks:job')).toEqual(['ann']);
+});
+
+test('TTLs work again a heartbeat after all clocks were corrected', async () => {
+  cluster = await SimulatedCluster.start();
+  await jump(-hourMicros, ...cluster.ids);
+  await jump(hourMicros, ...cluster.ids);
+  const { clock } = cluster.node('n1').process;
+  const expireTime = { seconds: Math.floor(clock.wallMicros() / 1e6) + 10 };
+  await cluster.put('n1', 'k', 'v', { expiry: { $case: 'expireTime', value: expireTime } });
+  expect(await cluster.get('n2', 'k')).toEqual(['v']);
+  await cluster.advance(10_100);
+  expect(await cluster.get('n2', 'k')).toEqual([]);
+});
+
+test('exception: a majority of wrong clocks decides when values expire', async () => {
+  cluster = await SimulatedCluster.start();
+  await cluster.put('n1', 'k', 'v', ttl(600));
+  await jump(hourMicros, 'n2', 'n3');
+  expect(await cluster.get('n1', 'k')).toEqual([]);
+});
+
+test('exception: each of two machines uses its own clock', async () => {
+  cluster = await SimulatedCluster.start({ nodes: 2, replication: 2 });
+  await jump(hourMicros, 'n2');
+  await cluster.put('n1', 'k', 'v', ttl(600));
+  expect([await cluster.get('n1', 'k'), await cluster.get('n2', 'k')]).toEqual([['v'], []]);
+});
+
+test('exception: a node that has been alone since it started uses its own clock', async () => {
+  cluster = await SimulatedCluster.start();
+  await cluster.put('n1', 'k', 'v', { ...ttl(600), ...at('all') });
+  await cluster.stop(...cluster.ids);
+  await jump(hourMicros, 'n1');
+  await cluster.start('n1');
+  expect(await cluster.get('n1', 'k', at('one'))).toEqual([]);
+});
+
+test('exception: a machine whose clocks stood still is behind until its next heartbeat', async () => {
+  cluster = await SimulatedCluster.start();
+  await cluster.put('n1', 'k', 'v', { ...ttl(30), ...at('all') });
+  await cluster.cut('n3');
+  const { clock } = cluster.node('n3').process;
+  clock.freeze();
+  await cluster.advance(30_000);
+  clock.thaw();
+  expect(await cluster.get('n3', 'k', at('one'))).toEqual(['v']);
+  await cluster.heal();
+  expect(await cluster.get('n3', 'k', at('one'))).toEqual([]);
+});
