@@ -11,6 +11,9 @@ import { BlindWrite, ConsistencyLevel, ErrorReason, WriteOutcome } from '../gen/
 let server: Server;
 let endpoint: string;
 let nodes: number;
+let defaultTtl: { readonly seconds: number } | undefined;
+/** The cluster's time, which is years away from the local clock. */
+const clusterSeconds = 1_500_000_000;
 let readLevel: ConsistencyLevel;
 let puts: PutRequest[];
 /** Called for each put. It may throw to break the stream, or return the status of a failure. */
@@ -33,11 +36,19 @@ beforeAll(async () => {
     maxValueBytes: 1_000_000,
     defaultBlindWrite: BlindWrite.BLIND_WRITE_OVERWRITE,
   };
-  server.add({ ...BucketServiceDefinition, methods: { getBucket } }, { getBucket: async () => ({ bucket }) });
+  server.add(
+    { ...BucketServiceDefinition, methods: { getBucket } },
+    { getBucket: async () => ({ bucket: { ...bucket, defaultTtl } }) },
+  );
   const { getTopology } = TopologyServiceDefinition.methods;
   server.add(
     { ...TopologyServiceDefinition, methods: { getTopology } },
-    { getTopology: async () => ({ topology: { nodes: Array.from({ length: nodes }, () => ({})) } }) },
+    {
+      getTopology: async () => ({
+        topology: { nodes: Array.from({ length: nodes }, () => ({})) },
+        clusterTime: { micros: clusterSeconds * 1e6 },
+      }),
+    },
   );
   const { pipeline } = KeyValueServiceDefinition.methods;
   server.add(
@@ -55,6 +66,7 @@ afterAll(() => server.forceShutdown());
 
 beforeEach(() => {
   nodes = 3;
+  defaultTtl = undefined;
   readLevel = ConsistencyLevel.CONSISTENCY_LEVEL_ALL;
   puts = [];
 });
@@ -103,6 +115,23 @@ test('a full bucket stops the import at the first row that was not written', asy
   const { code, err } = await run(rows(5));
   expect([code, err]).toEqual([1, expect.stringContaining('To resume: kindred import --skip 2')]);
   expect(err).not.toContain('NOT APPLIED');
+});
+
+test("the lifetimes cover the written rows, by the cluster's time and the bucket's default TTL", async () => {
+  const exists = { code: Status.ALREADY_EXISTS, detail: { reason: ErrorReason.ERROR_REASON_KEY_EXISTS } };
+  onPut = () => (String(puts.at(-1)?.key?.key) === 'kept' ? exists : undefined);
+  const input = `id,end\na,${clusterSeconds + 60}\nb,\nc,${clusterSeconds - 1}\nkept,${clusterSeconds + 1}\n`;
+  const args = ['import', '--expiry-field', 'end'];
+  expect((await runCommandLine(endpoint, args, { input })).err).toMatch(
+    /\nlifetimes: shortest 1m, longest 1m; 1 already expired; 1 row never expires\n$/,
+  );
+  defaultTtl = { seconds: 3600 };
+  expect((await runCommandLine(endpoint, [...args, '--json'], { input })).json()).toMatchObject({
+    shortestLifetimeMs: 60_000,
+    longestLifetimeMs: 3_600_000,
+    neverExpire: 0,
+    alreadyExpired: 1,
+  });
 });
 
 test('Ctrl-C stops an import, and the printed --skip resumes it without losing a row', {

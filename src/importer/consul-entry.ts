@@ -30,7 +30,7 @@ export function consulRows(source: string, note: Note): RowMaker {
     }
     const entry = {
       key: key.text,
-      valueBase64: value.type === 'null' ? '' : value.text,
+      valueBase64: value.type === 'null' ? '' : value.text.replace(/[\r\n]/g, ''),
       metadata: Number(flags?.text) > 0 ? { 'consul-flags': flags?.text } : null,
     };
     return new JsonRow(JSON.stringify(entry), line);

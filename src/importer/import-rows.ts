@@ -7,16 +7,17 @@ import { tuneGarbageCollection } from '../server/garbage-collection.ts';
 import { CallFailure } from '../toolkit/client/failure.ts';
 import { CLIENT_EXIT } from '../toolkit/exit-code.ts';
 import { previewValue } from '../toolkit/output/bytes-text.ts';
-import { parseDurationMs } from '../toolkit/output/duration-text.ts';
+import { durationMsOf, parseDurationMs } from '../toolkit/output/duration-text.ts';
 import { clusterCommand } from '../toolkit/output/suggested-command.ts';
 import { previewLength } from '../toolkit/output/terminal.ts';
 import type { CommandRun } from '../toolkit/run-command.ts';
 import { BulkWriter, type WriteTarget } from './bulk-writer.ts';
 import { type Input, openFile } from './input-text.ts';
+import { lifetimesText } from './lifetimes.ts';
 import { rowsText } from './row.ts';
 import { RowImport } from './row-import.ts';
 import { type Entry, keyNamesOf, keyText } from './row-mapping.ts';
-import { type ImportFlags, rowArguments } from './row-options.ts';
+import { checkExpiryFormat, type ImportFlags, rowArguments } from './row-options.ts';
 import { SEEN_KEYS_MAX } from './seen-keys.ts';
 
 export interface RowSources {
@@ -25,6 +26,13 @@ export interface RowSources {
   /** The first file that isn't empty. It is already open, and `firstIndex` is its index in `files`. */
   readonly first: Input;
   readonly firstIndex: number;
+}
+
+interface Target extends WriteTarget {
+  readonly valueBytesMax: number;
+  readonly bucketTtlMs: number | undefined;
+  /** The cluster's time. Undefined if the node can't confirm it. */
+  readonly nowMs: number | undefined;
 }
 
 /** The maximum number of bad rows to print. A dry run prints all of them, unless the output is JSON. */
@@ -42,6 +50,7 @@ export async function importRows(command: CommandRun<ImportFlags>, sources: RowS
   const { client, flags, terminal, progress } = command;
   const { bucket = 'default', existing, dryRun = false, json = false } = flags;
   const ttlMs = flags.ttl === undefined ? undefined : parseDurationMs(flags.ttl, '--ttl');
+  checkExpiryFormat(flags);
   const keyNames = keyNamesOf(flags);
   const target = dryRun ? undefined : await writeTarget(command, bucket, ttlMs);
   const writer = target && new BulkWriter(client, target);
@@ -67,7 +76,8 @@ export async function importRows(command: CommandRun<ImportFlags>, sources: RowS
     mapping: flags,
     valueBytesMax: target?.valueBytesMax ?? valueBytesMax,
     skip: flags.skip ?? 0,
-    nowMs: Date.now(),
+    nowMs: target?.nowMs ?? Date.now(),
+    defaultTtlMs: ttlMs ?? target?.bucketTtlMs,
     signal,
     note,
     onBadRow: (text) => {
@@ -84,7 +94,7 @@ export async function importRows(command: CommandRun<ImportFlags>, sources: RowS
     onProgress: (input) => progress.show(() => progressText(input, run, performance.now() - startedMs)),
   });
   const { totals } = run;
-  const result = (): object => ({ bucket, dryRun, ...totals, failures, notes });
+  const result = (): object => ({ bucket, dryRun, ...totals, ...run.lifetimes, failures, notes });
   const hasWritten = (): boolean => !dryRun && (totals.imported > 0 || writer?.hasUnknown === true);
   command.soFar = () => (hasWritten() ? result() : undefined);
   if (target?.blind === BlindWrite.BLIND_WRITE_ADD_SIBLING)
@@ -169,7 +179,12 @@ function progressText(input: Input, { totals }: RowImport, elapsedMs: number): s
   return `${percent}${rowsText(rows)}${failed}, ${grouped(Math.round((1000 * rows) / elapsedMs))} rows/s (${input.name})`;
 }
 
-function summaryText({ totals }: RowImport, bucket: string, dryRun: boolean, elapsedMs: number): string {
+function summaryText(
+  { totals, lifetimes }: RowImport,
+  bucket: string,
+  dryRun: boolean,
+  elapsedMs: number,
+): string {
   const { imported, kept, failed } = totals;
   const time = elapsedMs < 10_000 || dryRun ? '' : ` in ${Math.round(elapsedMs / 1000)} s`;
   const lines = [
@@ -183,7 +198,9 @@ function summaryText({ totals }: RowImport, bucket: string, dryRun: boolean, ela
         : '';
     lines.push(`${rowsText(failed)} ${dryRun ? 'would fail' : 'failed'}${more}`);
   }
-  return lines.join('\n');
+  // A dry run doesn't contact the cluster.
+  const caveat = dryRun && lifetimes.neverExpire > 0 ? ', unless the bucket has a default TTL' : '';
+  return [...lines, `${lifetimesText(lifetimes, 'row')}${caveat}`].join('\n');
 }
 
 function duplicatesText(
@@ -213,8 +230,8 @@ async function writeTarget(
   { client, flags }: CommandRun<ImportFlags>,
   name: string,
   ttlMs: number | undefined,
-): Promise<WriteTarget & { readonly valueBytesMax: number }> {
-  const [{ bucket }, { topology }] = await client.read(
+): Promise<Target> {
+  const [{ bucket }, { topology, clusterTime }] = await client.read(
     async (node) =>
       [
         await node.call(BucketServiceDefinition, 'getBucket', { name }),
@@ -240,5 +257,7 @@ async function writeTarget(
     hash: await loadHash64(),
     mapVersion: topology.epoch,
     valueBytesMax: bucket.maxValueBytes,
+    bucketTtlMs: durationMsOf(bucket.defaultTtl),
+    nowMs: clusterTime?.micros === undefined ? undefined : clusterTime.micros / 1000,
   };
 }

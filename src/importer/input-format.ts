@@ -32,6 +32,8 @@ export interface ReadOptions extends CsvOptions {
 const attribute = /^\{\s*"([SNB]"\s*:\s*"|(BOOL|NULL)"\s*:\s*[tf]|M"\s*:\s*\{|(L|[SNB]S)"\s*:\s*\[)/;
 /** Matches the start of a request for `batch-write-item`, of an array of them, or of the objects around that array. */
 const batch = /^(\{\s*"[^"]*"\s*:\s*){0,2}(\[\s*)?\{\s*"(Put|Delete)Request"\s*:\s*\{/;
+/** Matches the start of the `Responses` of `batch-get-item`, up to the first attribute's type. */
+const batchGet = /^\{\s*"[^"]*"\s*:\s*\[\s*\{\s*"[^"]*"\s*:\s*\{\s*"([SNBML]|BOOL|NULL|[SNB]S)"/;
 
 /**
  * Describes the format that a row of plain JSON appears to have, and how to decode it. Such input can also be imported as written, so
@@ -41,6 +43,8 @@ export function undecodedFormat(row: Row): string | undefined {
   if (isConsulEntry(row))
     return 'a Consul export, whose values are in base64. To decode them, use --format consul';
   const { text } = row.whole();
+  if (row.name === 'Responses' && batchGet.test(text))
+    return "the output of DynamoDB's batch-get-item. To import its items, extract them with jq '.Responses[][]', and use --format dynamodb";
   const values = row.fieldNames().map((name) => row.field(name)?.text ?? '');
   if (batch.test(text) || attribute.test(text) || areAttributes(values))
     return 'DynamoDB JSON. To import its items without wrappers such as {"S": ...}, use --format dynamodb, and specify fields by their attribute names';
@@ -176,6 +180,7 @@ function dynamodbRows(input: Input, table: string | undefined, note: Note): RowB
   if (tables.length > 0) return batchItems(input, tables, table);
   const hasItems =
     /^\s*(\[|\{\s*"(Item|PutRequest|DeleteRequest)")/.test(input.head) ||
+    members.has('Item') ||
     [...members.values()].some((value) => attribute.test(value));
   return hasItems ? arrayOrSequence(input, dynamodbRow) : scannedItems(input, note);
 }

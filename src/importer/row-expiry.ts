@@ -1,73 +1,75 @@
 /** Reads an expiration time or a TTL from a field. */
 
-import { shellWord } from '../core/shell-words.ts';
+import { defaultUnit, TTL_UNITS, type TtlUnit } from './expiry-name.ts';
 import type { Field } from './row.ts';
 
+export const DATE_ORDERS = ['day-first', 'month-first'] as const;
+type DateOrder = (typeof DATE_ORDERS)[number];
+export type ExpiryFormat = TtlUnit | DateOrder;
+
 export type RowExpiry =
-  | { readonly kind: 'none' }
+  /** `ignoredMs` is a time that counts as "never", because it is before 1970 or too far away. */
+  | { readonly kind: 'none'; readonly ignoredMs?: number }
   | { readonly kind: 'time'; readonly ms: number; readonly lacksZone: boolean }
   | { readonly kind: 'ttl'; readonly ms: number }
   /** `reason` completes the phrase "the value, which". */
   | { readonly kind: 'invalid'; readonly reason: string };
 
+const unitMs: Readonly<Record<TtlUnit, number>> = {
+  nanoseconds: 1e-6,
+  microseconds: 1e-3,
+  milliseconds: 1,
+  seconds: 1000,
+  minutes: 60_000,
+  hours: 3_600_000,
+  days: 86_400_000,
+  weeks: 604_800_000,
+};
 /** As a Unix time, this is September 2001. As a TTL, it is almost 32 years. */
 const unixSecondsMin = 1e9;
 /** Nodes accept no later expiration time. Applications write such a time, usually in the year 9999, to mean "never". */
-const centuryMs = 100 * 365.25 * 86_400_000;
+const centuryMs = 100 * 365.25 * unitMs.days;
 /** The ways in which SQL exports, Redis and Memcached say that a value doesn't expire. */
-const noExpiry = /^(|null|\\N|infinity|(0|-1)(\.0+)?)$/i;
+const noExpiry = /^(|null|\\N|infinity|(0|-1)(\.0+)?|0000-00-00( 00:00:00(\.0+)?)?)$/i;
 const mongoWrapper = /^\{"\$(?:date|numberLong|numberInt)":"?(.*?)"?\}$/;
+/** Go writes the name of the zone after the offset. */
 const yearFirst =
-  /^(\d{4})[-/.](\d\d?)[-/.](\d\d?)(?:[T ](\d\d?)(:\d\d(?::\d\d(?:[.,]\d+)?)?) ?(Z|UTC|GMT|([+-]\d\d)(?::?(\d\d))?)?)?$/i;
+  /^(\d{4})[-/.](\d\d?)[-/.](\d\d?)(?:(?:T|,? )(\d\d?)(:\d\d(?::\d\d(?:[.,]\d+)?)?)(?:\s?([AP])M)? ?(Z|UTC|GMT|([+-]\d\d)(?::?(\d\d)(?: [a-z]{3,5})?)?)?)?$/i;
+const yearLast = /^(\d\d?)[-/.](\d\d?)[-/.](?=\d{4}\b)(\d{4})/;
 const httpDate = /^(?:[a-z]{3}, )?(\d\d?)[ -]([a-z]{3})[ -](\d{4})/i;
 const months = ['jan', 'feb', 'mar', 'apr', 'may', 'jun', 'jul', 'aug', 'sep', 'oct', 'nov', 'dec'];
-const advice = 'Write it like 2030-01-31T12:00:00Z, or as a Unix time with all its digits';
-const expiryName =
-  /(^|_)(p?ttl(_?ms)?|time_?to_?live|valid_?(until|to)|p?expir(e|es|y|ation)_?(at|on|in|date|time)?)(_|$)/;
 
 const invalid = (reason: string): RowExpiry => ({ kind: 'invalid', reason });
 
-export function readExpirationTime(field: Field, name: string, nowMs: number): RowExpiry {
+export function isTtlUnit(text: string | undefined): text is TtlUnit {
+  return TTL_UNITS.includes(text as TtlUnit);
+}
+
+export function readExpirationTime(field: Field, nowMs: number, format?: ExpiryFormat): RowExpiry {
   const text = textOf(field);
   if (noExpiry.test(text)) return { kind: 'none' };
   // Digits such as 20300131120000 are a date without separators.
   const number = /^20\d{10}(\d\d)?$/.test(text) ? Number.NaN : numberOf(field);
-  if (number < unixSecondsMin)
-    return invalid(
-      `is too small for a Unix time. If it is a number of seconds, use --ttl-field ${shellWord(name)}. If it is a date, write it like 2030-01-31T12:00:00Z`,
-    );
-  const expiry = Number.isNaN(number) ? calendarTime(text) : unixTime(number);
-  return expiry.kind === 'time' && expiry.ms > nowMs + centuryMs ? { kind: 'none' } : expiry;
+  if (number < unixSecondsMin) return invalid('is too small for a Unix time');
+  const expiry = Number.isNaN(number) ? calendarTime(text, format) : unixTime(number);
+  // Go and .NET write an unset time as the year 1, and other languages as the Unix epoch.
+  return expiry.kind === 'time' && (expiry.ms <= 0 || expiry.ms > nowMs + centuryMs)
+    ? { kind: 'none', ignoredMs: expiry.ms }
+    : expiry;
 }
 
-/** The unit is seconds, unless the name says that it is milliseconds. */
-export function readTtl(field: Field, name: string): RowExpiry {
+export function readTtl(field: Field, name: string, format?: ExpiryFormat): RowExpiry {
   if (noExpiry.test(textOf(field))) return { kind: 'none' };
-  const unitMs = /(^|_)(pttl|ttlms|ms|millis|milliseconds)_?$/.test(snakeCase(name)) ? 1 : 1000;
-  const ms = Math.ceil(numberOf(field) * unitMs);
-  if (ms > 0 && ms < unixSecondsMin * 1000) return { kind: 'ttl', ms };
-  return invalid(
-    `is ${ms > 0 ? 'too large for a TTL' : 'not a number of seconds'}. If it is an expiration time, use --expiry-field ${shellWord(name)}`,
-  );
+  const unit = isTtlUnit(format) ? format : defaultUnit(name);
+  const exactMs = numberOf(field) * unitMs[unit];
+  if (!(exactMs > 0)) return invalid(`is not a number of ${unit}`);
+  const ms = format === undefined ? Math.ceil(exactMs) : Math.max(1, Math.round(exactMs));
+  // In seconds or a smaller unit, a larger number is probably a Unix time.
+  const fits = unitMs[unit] > 1000 ? ms <= centuryMs : ms < unixSecondsMin * 1000;
+  return fits ? { kind: 'ttl', ms } : invalid(`is too large for a TTL in ${unit}`);
 }
 
-export function isExpiryName(name: string): boolean {
-  return expiryName.test(snakeCase(name));
-}
-
-/** Returns the option that would read the field, or undefined if the field doesn't appear to hold an expiry. */
-export function expiryOption(field: Field, name: string, nowMs: number): string | undefined {
-  if (readTtl(field, name).kind === 'ttl') return `--ttl-field ${shellWord(name)}`;
-  // A date in an unsupported form would be lost too.
-  const isTime = readExpirationTime(field, name, nowMs).kind !== 'none' && /\d.*\d/.test(field.text);
-  return isTime ? `--expiry-field ${shellWord(name)}` : undefined;
-}
-
-function snakeCase(name: string): string {
-  return name.replace(/(?<=[a-z])(?=[A-Z])|\W+/g, '_').toLowerCase();
-}
-
-function textOf({ text }: Field): string {
+export function textOf({ text }: Field): string {
   // Canonical Extended JSON wraps a date twice.
   return text.replace(mongoWrapper, '$1').replace(mongoWrapper, '$1').trim();
 }
@@ -84,27 +86,33 @@ function unixTime(number: number): RowExpiry {
   return { kind: 'time', ms: Math.round((number / perSecond) * 1000), lacksZone: false };
 }
 
-function calendarTime(text: string): RowExpiry {
-  const numeric = text.replace(httpDate, (all, day: string, name: string, year: string) => {
+function withYearFirst(text: string, format: ExpiryFormat | undefined): string {
+  if (format !== undefined && yearLast.test(text))
+    return text.replace(yearLast, format === 'day-first' ? '$3-$2-$1' : '$3-$1-$2');
+  return text.replace(httpDate, (all, day: string, name: string, year: string) => {
     const month = months.indexOf(name.toLowerCase()) + 1;
     return month === 0 ? all : `${year}-${month}-${day}`;
   });
+}
+
+function calendarTime(text: string, format: ExpiryFormat | undefined): RowExpiry {
+  const numeric = withYearFirst(text, format);
   const match = yearFirst.exec(numeric);
   if (match === null) {
-    const isAmbiguous = /^\d\d?[-/.]\d\d?[-/.]\d\d/.test(text);
+    if (yearLast.test(numeric)) return invalid('is in a format that can start with the day or the month');
     return invalid(
-      `${isAmbiguous ? 'is in a format that can start with the day or the month' : 'is not a supported time'}. ${advice}`,
+      /^\d\d?[-/.]\d\d?[-/.]\d\d\b/.test(text) ? 'has a two-digit year' : 'is not a supported time',
     );
   }
-  const [, year, month = '', day = '', hour = '', rest = ':00', zone, zoneHours = '+00', zoneMinutes = '00'] =
-    match;
+  const [, year, month = '', day = '', hour = '', rest = ':00', half, zone] = match;
+  const [zoneHours = '+00', zoneMinutes = '00'] = match.slice(8);
   const date = `${year}-${month.padStart(2, '0')}-${day.padStart(2, '0')}`;
+  const hours = half === undefined ? hour : String((Number(hour) % 12) + (/p/i.test(half) ? 12 : 0));
   const ms = Date.parse(
-    `${date}T${hour.padStart(2, '0')}${rest.replace(',', '.')}${zoneHours}:${zoneMinutes}`,
+    `${date}T${hours.padStart(2, '0')}${rest.replace(',', '.')}${zoneHours}:${zoneMinutes}`,
   );
   // Date.parse turns February 30 into a day in March.
-  if (Number.isNaN(ms) || !new Date(date).toISOString().startsWith(date))
+  if (Number.isNaN(ms) || !new Date(date).toISOString().startsWith(date) || (half && Number(hour) > 12))
     return invalid("is a date or time that doesn't exist");
-  // Go and .NET write an unset time as the year 1, and other languages as the Unix epoch.
-  return ms <= 0 ? { kind: 'none' } : { kind: 'time', ms, lacksZone: zone === undefined };
+  return { kind: 'time', ms, lacksZone: zone === undefined };
 }

@@ -13,6 +13,7 @@ import {
   undecodedFormat,
 } from './input-format.ts';
 import type { Input } from './input-text.ts';
+import { addLifetime, type LifetimeTotals, noLifetimes } from './lifetimes.ts';
 import { MeaningWarnings } from './meaning-warnings.ts';
 import type { BadRow, Note, Row } from './row.ts';
 import { type Entry, keyText, type MappingOptions, RowMapper } from './row-mapping.ts';
@@ -37,6 +38,8 @@ export interface RowImportOptions {
   readonly valueBytesMax: number;
   readonly skip: number;
   readonly nowMs: number;
+  /** The lifetime of a row that has no expiry of its own. Undefined if such a row never expires. */
+  readonly defaultTtlMs: number | undefined;
   readonly signal: AbortSignal;
   readonly note: Note;
   /** Called for each bad row, with a message in the form `file, line 7: problem`. */
@@ -48,6 +51,8 @@ export interface RowImportOptions {
 
 export class RowImport {
   readonly totals: RowTotals = { imported: 0, kept: 0, duplicates: 0, failed: 0, done: 0 };
+  /** Covers the rows that `totals.imported` counts. */
+  readonly lifetimes: LifetimeTotals = noLifetimes();
   firstDuplicate: string | undefined;
   readonly seen: SeenKeys = new SeenKeys();
   readonly #writer: BulkWriter | undefined;
@@ -163,20 +168,26 @@ export class RowImport {
     if (this.seen.repeats(name) && this.totals.duplicates++ === 0)
       this.firstDuplicate = `${keyText(entry)} in ${input.name}, line ${line}`;
     if (this.#writer === undefined) {
-      this.totals.imported++;
+      this.#count(entry);
       this.#options.onPreview(entry);
       return;
     }
     this.#open.add(number);
     this.#writer.add(entry, name, (outcome: WriteOutcome) => {
       this.#open.delete(number);
-      if (outcome === 'written') this.totals.imported++;
+      if (outcome === 'written') this.#count(entry);
       else if (outcome === 'kept') this.totals.kept++;
       else {
         const doubt = outcome.outcome === 'unknown' ? ' (an earlier attempt may have been applied)' : '';
         this.#reject(input, { line, problem: `${outcome.message}${doubt}` });
       }
     });
+  }
+
+  #count({ expiresMs, ttlMs }: Entry): void {
+    const { nowMs, defaultTtlMs = Number.POSITIVE_INFINITY } = this.#options;
+    this.totals.imported++;
+    addLifetime(this.lifetimes, expiresMs === undefined ? (ttlMs ?? defaultTtlMs) : expiresMs - nowMs);
   }
 
   #reject({ name }: Input, { line, problem }: BadRow): void {

@@ -7,10 +7,12 @@ import { grouped } from '../core/failure.ts';
 import { shellWord } from '../core/shell-words.ts';
 import { decodeText } from '../toolkit/output/bytes-text.ts';
 import { UsageError } from '../toolkit/output/terminal.ts';
+import { type NamedField, readingAdvice, rewritingAdvice } from './expiry-advice.ts';
+import { isExpiryName } from './expiry-name.ts';
 import { membersOf } from './json-text.ts';
 import { decimalOf, type Padding, padded, paddedField, placeholderText, widened } from './padded-number.ts';
 import { type BadRow, type Field, findName, namesText, type Row } from './row.ts';
-import { isExpiryName, type RowExpiry, readExpirationTime, readTtl } from './row-expiry.ts';
+import { type ExpiryFormat, type RowExpiry, readExpirationTime, readTtl } from './row-expiry.ts';
 
 export interface MappingOptions {
   readonly keyField?: string;
@@ -22,6 +24,7 @@ export interface MappingOptions {
   readonly contentType?: string;
   readonly expiryField?: string;
   readonly ttlField?: string;
+  readonly expiryFormat?: ExpiryFormat;
 }
 
 interface MappingLimits {
@@ -64,6 +67,7 @@ const plainGroup = 'keyGroup';
 const placeholder = /\{([^{}]+)\}/;
 /** Matches an ID in MongoDB Extended JSON, as `mongoexport` writes it. */
 const mongoId = /^\{"\$(?:oid|uuid|numberInt|numberLong)":"([\w-]+)"\}$/;
+const ttlSpelling = 'Write a TTL like 3600 or 1.5, or leave it empty for no expiry';
 const keyBytesMax = 1024;
 const groupBytesMax = 255;
 
@@ -128,6 +132,7 @@ export class RowMapping {
   readonly description: string;
   /** The unpadded fields that order the keys within a group, or after the first field of a template. */
   readonly sortFields: readonly SortField[];
+  readonly keyFields: readonly string[];
   /** The fields whose names suggest an expiry, if the mapping reads none. */
   readonly ignoredExpiryFields: readonly string[];
   /** The key template, with literal text at even indexes and field names at odd indexes. Empty if the key is `Row.name`. */
@@ -135,13 +140,12 @@ export class RowMapping {
   /** The padding of the key's numbers, by their index in the template. */
   readonly #paddings = new Map<number, Padding>();
   readonly #expiry: string | undefined;
-  readonly #readExpiry: typeof readExpirationTime;
   readonly #group: string | undefined;
   /** Undefined if the value is the whole row. */
   readonly #value: string | undefined;
   /** True if the rows have only fields that `kindred export --format jsonl` writes. */
   readonly #isPlain: boolean;
-  readonly #contentType: string | undefined;
+  readonly #options: MappingOptions;
   readonly #limits: MappingLimits;
   /** The fields that the options name. */
   readonly #chosen: string[] = [];
@@ -166,7 +170,6 @@ export class RowMapping {
     const expiry = options.expiryField ?? options.ttlField;
     // A JSON row that doesn't expire may omit the field.
     if (expiry !== undefined) this.#expiry = row.isTabular ? resolve(expiry) : (find(expiry) ?? expiry);
-    this.#readExpiry = options.ttlField === undefined ? readExpirationTime : readTtl;
     const isPair = names.length === 2 && names[0] === '1' && names[1] === '2';
     const usualKey =
       (row.name ?? keyField ?? keyTemplate) === undefined ? find(...usualKeys, '1') : undefined;
@@ -177,6 +180,7 @@ export class RowMapping {
         .split(placeholder)
         .map((part, at) => (at % 2 === 0 ? part : resolvePlaceholder(part, at)));
     else this.#key = key === undefined ? [] : ['', key, ''];
+    this.keyFields = this.#key.filter((_, at) => at % 2 === 1);
     const isUsual = valueField === undefined && !wholeRow && row.name === undefined;
     const value = isUsual ? find('value', 'valueBase64') : undefined;
     if (groupField !== undefined) this.#group = resolve(groupField);
@@ -185,7 +189,7 @@ export class RowMapping {
     if (valueField !== undefined) this.#value = resolve(valueField);
     else if (this.#isPlain) this.#value = value;
     else if (isUsual && isPair && !this.#key.includes('2')) this.#value = '2';
-    this.#contentType = options.contentType;
+    this.#options = options;
     this.#limits = limits;
     this.sortFields = this.#key.flatMap((name, at, parts) =>
       at % 2 === 1 && (at > 1 || groupField !== undefined) && !this.#paddings.has(at)
@@ -202,8 +206,9 @@ export class RowMapping {
     return this.#value === undefined;
   }
 
-  hasExpiryField(row: Row): boolean {
-    return this.#expiry !== undefined && row.field(this.#expiry) !== undefined;
+  expiryField(row: Row): NamedField | undefined {
+    const name = this.#expiry;
+    return name === undefined || !row.field(name) ? undefined : { name, field: required(row, name) };
   }
 
   /** Returns the key as a template in which more fields are padded. */
@@ -245,7 +250,7 @@ export class RowMapping {
     const extras = this.#isPlain ? this.#extrasOf(row) : undefined;
     const expiry = this.#expiryOf(row);
     const contentType =
-      this.#contentType ?? extras?.contentType ?? (value.type === 'json' ? 'application/json' : '');
+      this.#options.contentType ?? extras?.contentType ?? (value.type === 'json' ? 'application/json' : '');
     return {
       line: row.line,
       group,
@@ -260,12 +265,16 @@ export class RowMapping {
   }
 
   #expiryOf(row: Row): RowExpiry | undefined {
-    const name = this.#expiry;
-    if (name === undefined || !this.hasExpiryField(row)) return undefined;
-    const field = required(row, name);
-    const expiry = this.#readExpiry(field, name, this.#limits.nowMs);
-    if (expiry.kind === 'invalid') throw invalidField(name, field.text, expiry.reason);
-    return expiry;
+    const named = this.expiryField(row);
+    if (named === undefined) return undefined;
+    const { name, field } = named;
+    const { ttlField, expiryFormat: format } = this.#options;
+    const { nowMs } = this.#limits;
+    const isTtl = ttlField !== undefined;
+    const expiry = isTtl ? readTtl(field, name, format) : readExpirationTime(field, nowMs, format);
+    if (expiry.kind !== 'invalid') return expiry;
+    const advice = readingAdvice(named, nowMs) ?? (isTtl ? ttlSpelling : rewritingAdvice(name));
+    throw invalidField(name, field.text, `${expiry.reason}. ${advice}`);
   }
 
   #keyOf(row: Row): Buffer {
@@ -305,7 +314,7 @@ export class RowMapping {
   /** Returns true if no field is lost when only the field `value` becomes the value. */
   #storesAllFields(value: string): boolean {
     const { names } = this;
-    const wanted = [...this.#key.filter((_, at) => at % 2 === 1), this.#group ?? plainGroup, value];
+    const wanted = [...this.keyFields, this.#group ?? plainGroup, value];
     const stored = wanted.map((name) => (names.includes(name) ? name : otherSpelling(name)));
     return names.every(
       (name) => stored.includes(name) || name === this.#expiry || plainExtras.includes(name),

@@ -204,3 +204,16 @@ test.each<[string, Options, string, Format]>([
   expect((await read(content, options)).entries[0]).toBe(entry);
   expect(await warningsOf(content, options)).toEqual([expect.stringContaining(`--format ${format}`)]);
 });
+
+test('the base64 of a Consul value may have line breaks', async () => {
+  const { entries } = await read('[{"key":"a","value":"Ymx1\\r\\nZQ==\\n"}]', { format: 'consul' });
+  expect(entries).toEqual(['a=blue']);
+});
+
+test('a DynamoDB request with a table name is one item, and the output of batch-get-item gets a warning', async () => {
+  const item = '{"id":{"S":"a"}}';
+  expect((await read(`{"TableName":"T","Item":${item}}`)).entries).toEqual(['a={"id":"a"}']);
+  expect(await warningsOf(`{"Responses":{"T":[${item}]},"UnprocessedKeys":{}}`)).toEqual([
+    expect.stringContaining('batch-get-item'),
+  ]);
+});

@@ -1,6 +1,9 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { type ConnectionFlags, parseCount } from '../toolkit/client/request-options.ts';
+import { UsageError } from '../toolkit/output/terminal.ts';
+import { TTL_UNITS } from './expiry-name.ts';
 import { FORMATS, type Format } from './input-format.ts';
+import { DATE_ORDERS, isTtlUnit } from './row-expiry.ts';
 import type { MappingOptions } from './row-mapping.ts';
 
 export interface ImportFlags extends ConnectionFlags, MappingOptions {
@@ -45,9 +48,14 @@ function rowOptions(): readonly Option[] {
       '--expiry-field <name>',
       'field that holds the expiration time, as a Unix time or in ISO 8601',
     ),
-    new Option('--ttl-field <name>', 'field that holds the remaining lifetime in seconds').conflicts(
-      'expiryField',
-    ),
+    new Option(
+      '--ttl-field <name>',
+      'field that holds the remaining lifetime, normally in seconds',
+    ).conflicts('expiryField'),
+    new Option(
+      '--expiry-format <format>',
+      'unit of --ttl-field, or order of the dates in --expiry-field',
+    ).choices([...TTL_UNITS, ...DATE_ORDERS]),
     new Option(
       '--ttl <duration>',
       "expire the values after this long, unless a row has its own expiry (default: the bucket's setting)",
@@ -78,6 +86,17 @@ function rowOptions(): readonly Option[] {
 export function addRowOptions(command: Command): Command {
   for (const option of rowOptions()) command.addOption(option.conflicts('incomplete'));
   return command;
+}
+
+/** Throws UsageError if `--expiry-format` would have no effect. */
+export function checkExpiryFormat({ expiryFormat, expiryField, ttlField }: ImportFlags): void {
+  if (expiryFormat === undefined) return;
+  if (isTtlUnit(expiryFormat) && ttlField === undefined)
+    throw new UsageError(
+      `--expiry-format ${expiryFormat} is the unit of a TTL, so it needs --ttl-field NAME`,
+    );
+  if (!isTtlUnit(expiryFormat) && expiryField === undefined)
+    throw new UsageError(`--expiry-format ${expiryFormat} describes dates, so it needs --expiry-field NAME`);
 }
 
 /** Returns the row options that were set, as command-line arguments. */

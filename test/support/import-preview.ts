@@ -37,6 +37,7 @@ export async function read(
     valueBytesMax: 200,
     skip: 0,
     nowMs: Date.UTC(2027, 0),
+    defaultTtlMs: undefined,
     signal: new AbortController().signal,
     note: (note) => seen.notes.push(note),
     onBadRow: (problem) => seen.bad.push(problem),
