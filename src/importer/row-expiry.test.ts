@@ -69,6 +69,11 @@ test.each<[string, string, Options, object, string]>([
   expect(await warningsOf(input, options)).toEqual([expect.stringContaining(text)]);
 });
 
+test('a TTL with an explicit unit may have an exponent', async () => {
+  const { written } = await read('id,n\na,1.44E+03', { ttlField: 'n', expiryFormat: 'minutes' });
+  expect(written).toMatchObject([{ ttlMs: dayMs }]);
+});
+
 test('a rounded time in JSON gets a warning', async () => {
   expect(await warningsOf('[{"id":1,"n":1.89609E+09}]', { expiryField: 'n' })).toEqual([
     expect.stringContaining('rounded'),

@@ -61,7 +61,8 @@ export function readExpirationTime(field: Field, nowMs: number, format?: ExpiryF
 export function readTtl(field: Field, name: string, format?: ExpiryFormat): RowExpiry {
   if (noExpiry.test(textOf(field))) return { kind: 'none' };
   const unit = isTtlUnit(format) ? format : defaultUnit(name);
-  const exactMs = numberOf(field) * unitMs[unit];
+  const hasExponent = format !== undefined && /^\d(\.\d+)?e[+-]?\d+$/i.test(textOf(field));
+  const exactMs = (hasExponent ? Number(textOf(field)) : numberOf(field)) * unitMs[unit];
   if (!(exactMs > 0)) return invalid(`is not a number of ${unit}`);
   const ms = format === undefined ? Math.ceil(exactMs) : Math.max(1, Math.round(exactMs));
   // In seconds or a smaller unit, a larger number is probably a Unix time.
@@ -74,7 +75,7 @@ export function textOf({ text }: Field): string {
   return text.replace(mongoWrapper, '$1').replace(mongoWrapper, '$1').trim();
 }
 
-/** Only a JSON number may have an exponent, because a spreadsheet that writes 1.9E+09 has rounded the time by weeks. */
+/** A string may not have an exponent here, because a spreadsheet that writes 1.9E+09 has rounded the time by weeks. */
 function numberOf(field: Field): number {
   const text = textOf(field);
   return field.type === 'literal' || /^\+?\d+(\.\d+)?$/.test(text) ? Number(text) : Number.NaN;
