@@ -100,6 +100,10 @@ test('records are unchanged after an export, an import into another cluster and 
     failures: [],
     done: plainKeys + 5,
     problem: null,
+    shortestLifetimeMs: null,
+    longestLifetimeMs: null,
+    neverExpire: plainKeys + 3,
+    alreadyExpired: 1,
   });
   expect(recordsOf((await run(to, ['export'])).out)).toEqual(lines);
   const audited = {
