@@ -60,7 +60,7 @@ function rewoundValue(
     return replaceRejection(state, value, 0, write.bucket, node) ?? { value, expiresAt: version.expiresAt };
   }
   if (changes.length === 0) return deleteRejection(state, node) ?? { value: undefined, expiresAt: undefined };
-  const updated = updateContent({ ...state, value: undefined }, changes, node.membersMax, write.stamp);
+  const updated = updateContent({ ...state, value: undefined }, changes, node.membersMax, write.stamp, true);
   if (updated.kind !== 'updated' || updated.content === undefined) return tooManyMembers();
   const value = encodeContent(updated.content);
   if (value.length > Math.max(node.limits.recordBytesMax, state.value?.length ?? 0))

@@ -15,7 +15,7 @@ import {
   type VectorClock,
   withDot,
 } from '../../src/core/causality/clocks.ts';
-import type { Change, TypeName } from '../../src/core/crdt/fields.ts';
+import { addsNothing, type Change, type Path, type TypeName } from '../../src/core/crdt/fields.ts';
 import { mergeStates, type TypedState, updateState } from '../../src/core/crdt/typed-state.ts';
 import { replicaId } from '../../src/core/identity.ts';
 
@@ -72,9 +72,13 @@ const changes: { readonly [Name in TypeName]: fc.Arbitrary<unknown> } = {
   onceSet: setChange,
 };
 
+export function anyChangeOf(type: TypeName, at: Path): fc.Arbitrary<Change> {
+  return changes[type].map((change) => ({ path: at, type, change }) as Change);
+}
+
 export function anyCrdtHistory(type: TypeName): fc.Arbitrary<CrdtHistory> {
   const replica = fc.nat({ max: 2 });
-  const change = changes[type].map((what) => ({ path, type, change: what }) as Change);
+  const change = anyChangeOf(type, path);
   const step: fc.Arbitrary<Step> = fc.oneof(
     {
       weight: 6,
@@ -182,10 +186,8 @@ function meaning(type: TypeName, known: ReadonlySet<Operation>, operation: Opera
     return removesNothing ? { ...operation, seen: new Set() } : operation;
   }
   const before = referenceValue(type, known) as bigint | undefined;
-  const onlyRemoves =
-    change.type === 'set' && change.change.add.length === 0 && change.change.remove.length > 0;
-  // A removal from an absent set has no effect.
-  if (onlyRemoves && before === undefined)
+  // An update that adds nothing doesn't create a value.
+  if (addsNothing(change) && before === undefined)
     return { ...operation, change: { path, type: 'remove' }, seen: new Set() };
   if ((type !== 'atLeast' && type !== 'atMost') || before === undefined) return operation;
   const best = extreme(type, [(change as { change: bigint }).change, before]);

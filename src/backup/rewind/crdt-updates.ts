@@ -1,11 +1,14 @@
 /** Builds the updates that re-create a saved CRDT after the live key has been deleted. */
 
+import { addsNothing } from '../../core/crdt/fields.ts';
 import type { TypedState } from '../../core/crdt/typed-state.ts';
 import { Change } from '../../gen/kindred/v1/kv.ts';
+import { storedLimits } from '../../key-value/stored-limits.ts';
+import { changesOf } from '../../key-value/update-changes.ts';
 import { changesOfState } from '../../transfer/state-changes.ts';
 
-/** These limits keep an update within the API's 100 changes and 4 MiB. */
-const changesMax = 100;
+/** These limits keep an update within the API's 100 changes and 4 MiB, and leave room for `creatingChanges`. */
+const changesMax = 98;
 const updateBytesMax = 2 * 1024 * 1024;
 const membersPerChangeMax = 1_000;
 
@@ -50,6 +53,20 @@ export function besideRacingWrites(
     const isPossible = change.$case === 'count' ? BigInt.asIntN(64, amount) === amount : amount > 0n;
     return isPossible ? [{ path, change: { $case: change.$case, value: String(amount) } }] : [];
   });
+}
+
+/**
+ * An update that adds nothing, such as a disabled flag, doesn't create an absent key. For such an update, this function returns changes
+ * that also add a field and remove it again. The removal only works without a context.
+ */
+export function creatingChanges(changes: readonly Change[]): Change[] | undefined {
+  if (!changesOf(changes, storedLimits, storedLimits).every(addsNothing)) return undefined;
+  const path = ['\0'];
+  return [
+    { path, change: { $case: 'flag', value: true } },
+    { path, change: { $case: 'remove', value: true } },
+    ...changes,
+  ];
 }
 
 /** Returns true if the change replaces the value of its field, instead of merging with it. */

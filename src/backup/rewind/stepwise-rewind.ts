@@ -17,7 +17,7 @@ import { durationOfMs, timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { ttlMicrosMax } from '../../key-value/request-options.ts';
 import { CallFailure } from '../../toolkit/client/failure.ts';
 import { keyText } from '../../toolkit/output/response-text.ts';
-import { besideRacingWrites, overwrites, updatesFor } from './crdt-updates.ts';
+import { besideRacingWrites, creatingChanges, overwrites, updatesFor } from './crdt-updates.ts';
 import { isRace, type KeyCalls } from './key-calls.ts';
 import { crdtChangesOf } from './key-state.ts';
 
@@ -156,13 +156,14 @@ export class StepwiseRewind {
       const { context, versions } = await this.#readRepaired(key);
       const changes = besideRacingWrites(saved, crdtChangesOf(versions), undeleted);
       if (changes.length === 0) return;
+      const creating = versions.length === 0 ? creatingChanges(changes) : undefined;
       // In a linearizable bucket, the context is a condition. A busy counter would never meet it, and doesn't need it.
       const request = {
         key,
-        changes,
+        changes: creating ?? changes,
         ttl,
         options: this.#options.writeOptions,
-        ...(changes.some(overwrites) && { context }),
+        ...(creating === undefined && changes.some(overwrites) && { context }),
       };
       try {
         await this.#calls.write('update', { ...UpdateRequest.create(), ...request });

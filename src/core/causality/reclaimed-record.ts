@@ -2,11 +2,13 @@
  * Reclaiming an expired record drops its values, and keeps everything that orders it among other writes. It is not a write: it has no dot,
  * and all replicas arrive at the same bytes on their own.
  *
- * A replica may have missed a touch. For a plain value, that does no harm, because the touched version carries the value and wins the
- * merge (record.ts). The fields of a CRDT can't come back, so a quorum must confirm their expiry first.
+ * Reclaiming doesn't change what a later merge reads, even if the other record has a touch. A touched plain version carries its value
+ * and wins the merge (record.ts). A touched CRDT keeps its contents (`mergeReclaimed`), but it may lack some of this record's updates.
+ * A quorum must therefore confirm that a CRDT has no further touch.
  */
 
-import { clearFields } from '../crdt/fields.ts';
+import { exists } from '../crdt/fields.ts';
+import { reclaimedFields } from '../crdt/reclaimed-state.ts';
 import { expires } from '../linearizable/expiry.ts';
 import {
   decodeLinearizableRecord,
@@ -40,7 +42,7 @@ export function reclaimedRecord(record: VersionedRecord): VersionedRecord | unde
   const { clock, versions, state } = record;
   const reclaimed = withState(
     { clock, versions: versions.map((version) => ({ ...version, value: undefined })) },
-    state && { ...state, fields: clearFields(state.fields, [], () => true) },
+    state?.fields.some(exists) ? { ...state, fields: reclaimedFields(state, clock) } : state,
   );
   const isWorthIt = state === undefined || encodedLength(record) - encodedLength(reclaimed) >= stateSavingMin;
   return isWorthIt ? reclaimed : undefined;

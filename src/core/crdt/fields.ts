@@ -163,10 +163,29 @@ export function removesSeen(change: Change): boolean {
   }
 }
 
-/** Returns true if the change only removes fields or members of a set. Disabling a flag doesn't qualify, because it stores `false`. */
+/**
+ * Returns true if the change would leave an absent field as a client reads it: disabled, zero or empty. In every kind of bucket, an
+ * update with only such changes creates no value, and so sets no expiry.
+ */
 export function addsNothing(change: Change): boolean {
-  if (change.type !== 'set') return change.type === 'remove';
-  return change.change.add.length === 0 && change.change.remove.length > 0;
+  switch (change.type) {
+    case 'remove':
+      return true;
+    case 'flag':
+      return !change.change;
+    case 'count':
+    case 'countUp':
+      return change.change === 0n;
+    case 'set':
+      return change.change.add.length === 0;
+    case 'onceSet':
+      // A removal is stored, because it rules out later additions.
+      return change.change.add.length === 0 && change.change.remove.length === 0;
+    case 'atLeast':
+    case 'atMost':
+    case 'assign':
+      return false;
+  }
 }
 
 export function isCounter({ type }: Pick<Change, 'type'>): boolean {

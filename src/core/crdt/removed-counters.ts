@@ -16,6 +16,7 @@ import { compareFields, exists, type Field, type Fields, isSameField, withField 
 import { gCounter, type Row, type Rows } from './g-counter.ts';
 import { mergeSorted } from './merge-sorted.ts';
 import type { PnCounter } from './pn-counter.ts';
+import { isReclaimMarker } from './reclaimed-state.ts';
 
 const emptyFloor: Field = { path: [new Uint8Array(0)], type: 'countUp', dots: noDots, state: gCounter.empty };
 /** Each 256 bytes of a removed counter's path count as one more field, so that long names can't fill the record. */
@@ -23,7 +24,8 @@ const pathBytesPerField = 256;
 
 /** Drops all removed counters if there are more than `removedMax`. */
 export function withoutRemovedCounters(fields: Fields, removedMax: number): Fields {
-  const isKept = (field: Field): boolean => exists(field) || isLifetimeMarker(field);
+  const isKept = (field: Field): boolean =>
+    exists(field) || isLifetimeMarker(field) || isReclaimMarker(field);
   const removed = fields.filter((field) => !isKept(field));
   if (removed.reduce((weight, field) => weight + weightOf(field), 0) <= removedMax) return fields;
   const floor = removed.flatMap(rowListsOf).reduce(higherRows, gCounter.empty);

@@ -1,14 +1,21 @@
 /**
  * The state of a CRDT key: its fields, its expiry and its recent updates. A record has at most one state, and merging two states
  * needs only their records' vector clocks. The laws in data-type.ts apply, with the exceptions described at `hasEndedBefore`,
- * at `hasOutlived` and in removed-counters.ts.
+ * `hasOutlived` and `mergeReclaimed`, and in removed-counters.ts.
  *
  * A deleted key keeps its state, because other replicas may still increment its counters. The state is garbage-collected with the
  * record (repair/core/tombstone.ts).
  */
 
 import { type ByteReader, MalformedError } from '../binary.ts';
-import { compareDots, counterOf, covers, descends, type VectorClock } from '../causality/clocks.ts';
+import {
+  compareDots,
+  counterOf,
+  covers,
+  descends,
+  joinClocks,
+  type VectorClock,
+} from '../causality/clocks.ts';
 import type { Clocks, HasSeen, Write } from './data-type.ts';
 import { type Ending, endLifetime, hasEndedLifetime } from './ended-lifetime.ts';
 import {
@@ -25,6 +32,7 @@ import {
 } from './fields.ts';
 import { KnownUpdate } from './known-update.ts';
 import { mergeSorted } from './merge-sorted.ts';
+import { isReclaimedState, isUndeleted, reclaimedFields, refilledFields } from './reclaimed-state.ts';
 import { rowStartOf, withoutDroppedRows, withoutEmptyCounters } from './removed-counters.ts';
 import type { StateReader, StateWriter } from './state-codec.ts';
 import { laterExpiry, type StateExpiry } from './state-expiry.ts';
@@ -56,11 +64,12 @@ export const updatesMax = 32;
 const flagLives = 1;
 const flagExpires = 2;
 const flagFirst = 4;
+const never = Number.POSITIVE_INFINITY;
 
 const emptyState: TypedState = {
   fields: [],
   changedAt: 0,
-  expiry: { isFirst: true, setAt: Number.POSITIVE_INFINITY, expiresAt: undefined },
+  expiry: { isFirst: true, setAt: never, expiresAt: undefined },
   updates: [],
 };
 
@@ -70,20 +79,45 @@ export function mergeStates(
   b: TypedState | undefined,
   clocks: Clocks,
 ): TypedState | undefined {
-  if (a === undefined && b === undefined) return undefined;
-  if (a !== undefined && b !== undefined) {
-    if (hasEndedBefore(a, b, clocks.a, clocks.b)) return mergeInto(endedBefore(a, b, clocks.b), b, clocks);
-    if (hasEndedBefore(b, a, clocks.b, clocks.a)) return mergeInto(a, endedBefore(b, a, clocks.a), clocks);
-    if (hasOutlived(b, a, clocks.b, clocks.a)) return mergeInto(withExpiryOf(a, b), b, clocks);
-    if (hasOutlived(a, b, clocks.a, clocks.b)) return mergeInto(a, withExpiryOf(b, a), clocks);
-    // Fast path: usually `b` descends from `a`, so the result is just `b`.
-    if (!descends(clocks.a, clocks.b) && mergeInto(b, a, { a: clocks.b, b: clocks.a }) === b) return b;
+  if (b === undefined) return a && mergeInto(a, emptyState, clocks);
+  if (a === undefined) return orSame(b, mergeInto(emptyState, b, clocks), clocks.b);
+  const isReclaimed = isReclaimedState(a);
+  if (isReclaimed === isReclaimedState(b)) return mergeAlike(a, b, clocks);
+  return isReclaimed ? mergeReclaimed(a, b, clocks) : mergeReclaimed(b, a, { a: clocks.b, b: clocks.a });
+}
+
+function mergeAlike(a: TypedState, b: TypedState, clocks: Clocks): TypedState {
+  if (hasEndedBefore(a, b, clocks.a, clocks.b)) return mergeInto(endedBefore(a, b, clocks.b), b, clocks);
+  if (hasEndedBefore(b, a, clocks.b, clocks.a)) return mergeInto(a, endedBefore(b, a, clocks.a), clocks);
+  if (hasOutlived(b, a, clocks.b, clocks.a)) return mergeInto(withExpiryOf(a, b), b, clocks);
+  if (hasOutlived(a, b, clocks.a, clocks.b)) return mergeInto(a, withExpiryOf(b, a), clocks);
+  // Fast path: usually `b` descends from `a`, so the result is just `b`.
+  if (!descends(clocks.a, clocks.b) && mergeInto(b, a, { a: clocks.b, b: clocks.a }) === b) return b;
+  const merged = mergeInto(a, b, clocks);
+  return merged === a ? a : orSame(b, merged, clocks.b);
+}
+
+/** Returns `state` itself if it equals `merged`, which must include it. `clock` must cover everything in `state`. */
+function orSame(state: TypedState, merged: TypedState, clock: VectorClock): TypedState {
+  return mergeInto(state, merged, { a: clock, b: clock }, true);
+}
+
+/**
+ * A reclaimed state removes nothing. The other state keeps its contents if it is a successor, or if the merged value expires later than
+ * the reclaimed one did. Otherwise, the merged value has expired too, so the result is reclaimed.
+ *
+ * The result reads as it would have without reclaiming, except that the additions and removals that only `reclaimed` had are lost.
+ */
+function mergeReclaimed(reclaimed: TypedState, other: TypedState, clocks: Clocks): TypedState {
+  const refilled = { ...reclaimed, fields: refilledFields(reclaimed.fields, clocks.a, other.fields) };
+  const merged = mergeAlike(other, refilled, { a: clocks.b, b: clocks.a });
+  const isSuccessor = descends(clocks.b, clocks.a) && !descends(clocks.a, clocks.b);
+  if (isSuccessor || (merged.expiry.expiresAt ?? never) > (reclaimed.expiry.expiresAt ?? never)) {
+    // The marker must become obsolete, or a merge with a deletion could look reclaimed.
+    return merged.changedAt > reclaimed.changedAt ? merged : { ...merged, changedAt: merged.changedAt + 1 };
   }
-  const merged = mergeInto(a ?? emptyState, b ?? emptyState, clocks);
-  if (merged === a || b === undefined) return merged;
-  // Merge the result into `b` so that, if the two are equal, the function returns the `b` object instead of a copy. It is safe to
-  // pass `clocks.b` for both sides, because that clock covers everything in `b`.
-  return mergeInto(b, merged, { a: clocks.b, b: clocks.b }, true);
+  const clock = joinClocks(clocks.a, clocks.b);
+  return orSame(reclaimed, { ...merged, fields: reclaimedFields(merged, clock) }, clock);
 }
 
 /** The caller must have confirmed with the other replicas that an expired state has really expired (see `reasonToRead`). */
@@ -106,10 +140,9 @@ export function updateState(
   const rowStart = rowStartOf(start, dot);
   const writing = rowStart === 0n ? write : { ...write, rowStart };
   // An update that adds nothing creates no value, and leaves the expiry of a new lifetime to the next update.
-  const onlyRemoves = !setsExpiry && changes.every(addsNothing);
-  const keepsExpiry =
-    !setsExpiry && state !== undefined && (onlyRemoves || !startsLifetime(state, nowMicros));
-  const applied = onlyRemoves && !lives ? [] : changes;
+  const isEmpty = !setsExpiry && changes.every(addsNothing);
+  const keepsExpiry = !setsExpiry && state !== undefined && (isEmpty || !startsLifetime(state, nowMicros));
+  const applied = isEmpty && !lives ? [] : changes;
   const next: TypedState = {
     fields: applied.reduce((fields, change) => changeFields(fields, change, writing), start),
     changedAt: writtenAt,
@@ -251,7 +284,7 @@ function hasEndedBefore(
   clock: VectorClock,
   nextClock: VectorClock,
 ): boolean {
-  const { fields, expiry } = state;
+  const { expiry } = state;
   const next = recreated.expiry;
   if (next.expiresAt === expiry.expiresAt) return false;
   // The new value has been touched, deleted or started over while the replica with the old state was unreachable.
@@ -259,7 +292,7 @@ function hasEndedBefore(
   const isSetLater = (expiry.isFirst ? next.setAt : createdAt(recreated)) > expiry.setAt;
   // A deletion has only a hybrid timestamp, which can't be compared with `setAt`. Use the vector clocks
   // instead to check that the deleted state hasn't seen the recreated one.
-  if (!fields.some(exists)) return isSetLater && !descends(clock, nextClock);
+  if (!isUndeleted(state)) return isSetLater && !descends(clock, nextClock);
   if (expiry.expiresAt === undefined || expiry.expiresAt > next.setAt) return false;
   // The timestamp of a touch may be in the future. Even so, the touch must not apply to a value that shares
   // no history with the touched state.
@@ -273,10 +306,10 @@ const skewMicrosMax = 60 * 60 * 1_000_000;
  * Returns true if the state had expired long before `next` was set, as it has if other replicas have collected it. A hybrid timestamp
  * outside of its state's lifetime comes from a clock that is ahead, so it proves nothing.
  */
-function hasExpiredBefore({ fields, changedAt, expiry }: TypedState, next: StateExpiry): boolean {
-  const end = expiry.expiresAt;
-  if (end === undefined || end + skewMicrosMax > next.setAt || changedAt >= end) return false;
-  return next.setAt < (next.expiresAt ?? Number.POSITIVE_INFINITY) && fields.some(exists);
+function hasExpiredBefore(state: TypedState, next: StateExpiry): boolean {
+  const end = state.expiry.expiresAt;
+  if (end === undefined || end + skewMicrosMax > next.setAt || state.changedAt >= end) return false;
+  return next.setAt < (next.expiresAt ?? never) && isUndeleted(state);
 }
 
 /**
@@ -293,7 +326,7 @@ function hasOutlived(
   const end = other.expiry.expiresAt;
   if (!expiry.isFirst || end === undefined || changedAt < end) return false;
   // A timestamp outside of the state's own lifetime comes from a hybrid clock that is ahead, so it proves nothing.
-  const isPlausible = createdAt(created) < end && changedAt < (expiry.expiresAt ?? Number.POSITIVE_INFINITY);
+  const isPlausible = createdAt(created) < end && changedAt < (expiry.expiresAt ?? never);
   return isPlausible && areUnrelated(otherClock, clock);
 }
 
@@ -325,7 +358,7 @@ function endedBefore(state: TypedState, recreated: TypedState, known: VectorCloc
   const setAt = Math.max(createdAt(recreated), state.expiry.setAt + 1);
   // A key can't expire before it is created, so this `setAt` came from a hybrid clock that was ahead. The old
   // state may still be live, so keep its fields.
-  if (expiresAt !== undefined && expiresAt <= recreated.expiry.setAt && state.fields.some(exists)) {
+  if (expiresAt !== undefined && expiresAt <= recreated.expiry.setAt && isUndeleted(state)) {
     const later = Math.max(expiresAt, state.expiry.expiresAt ?? 0);
     return { ...state, expiry: { isFirst: false, setAt, expiresAt: later } };
   }

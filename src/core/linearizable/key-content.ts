@@ -78,20 +78,20 @@ export type UpdatedContent =
 
 /**
  * Applies changes to a key's content. `membersMax` limits the total number of members and fields, but a value that is over the
- * limit may still shrink. `stamp` is the version number of the new record.
+ * limit may still shrink. `stamp` is the version number of the new record. An update that `restores` a saved value creates the key
+ * even if that value is empty.
  */
 export function updateContent(
   { value, revision }: Pick<LinearizableRecord, 'value' | 'revision'>,
   changes: readonly ContentChange[],
   membersMax: number,
   stamp: number,
+  restores = false,
 ): UpdatedContent {
   const before = value && decodeContent(value);
   if (before?.kind === 'plain') return { kind: 'type-mismatch' };
-  if (
-    before === undefined &&
-    changes.every((change) => change.type !== 'runningTotal' && addsNothing(change))
-  )
+  const isEmpty = changes.every((change) => change.type !== 'runningTotal' && addsNothing(change));
+  if (before === undefined && isEmpty && !restores)
     return { kind: 'updated', content: undefined, grows: false };
   // The new counter is greater than the counter in any existing dot, because every earlier change increased
   // the revision.

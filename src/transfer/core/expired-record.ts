@@ -1,6 +1,7 @@
 import { isReclaimed } from '../../core/causality/record.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import { deathOfEncoded } from '../../core/causality/record-death.ts';
+import { isReclaimedState } from '../../core/crdt/reclaimed-state.ts';
 
 /**
  * Returns true if an encoded record had values, and all of them have expired. Its tombstone stays on disk for the grace
@@ -8,6 +9,7 @@ import { deathOfEncoded } from '../../core/causality/record-death.ts';
  */
 export function isExpiredRecord(bytes: Uint8Array, nowMicros: number): boolean {
   const expiresAtMicros = deathOfEncoded(bytes)?.expiresAtMicros;
-  if (expiresAtMicros === 0) return decodeRecord(bytes).versions.some(isReclaimed);
-  return expiresAtMicros !== undefined && expiresAtMicros <= nowMicros;
+  if (expiresAtMicros !== 0) return expiresAtMicros !== undefined && expiresAtMicros <= nowMicros;
+  const { versions, state } = decodeRecord(bytes);
+  return versions.some(isReclaimed) || (state !== undefined && isReclaimedState(state));
 }
