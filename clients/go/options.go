@@ -251,6 +251,14 @@ func (keepExpiryOption) applyToPut(r *kindredv1.PutRequest) {
 	r.Expiry = &kindredv1.PutRequest_KeepExpiry{KeepExpiry: true}
 }
 
+// inheritedExpiry keeps the expiration time that the key has when the put arrives.
+type inheritedExpiry struct{ fallback PutOption }
+
+func (o inheritedExpiry) applyToPut(r *kindredv1.PutRequest) {
+	o.fallback.applyToPut(r)
+	r.InheritsExpiry = new(true)
+}
+
 type neverOption struct{}
 
 func (neverOption) applyToTouch(r *kindredv1.TouchRequest) {

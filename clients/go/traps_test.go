@@ -142,7 +142,7 @@ func TestUpdateWritesTheExpiryThatItRead(t *testing.T) {
 			t.Fatal(err)
 		}
 		put := requests[*kindredv1.PutRequest](n)[0]
-		if put.GetExpireTime().GetSeconds() != test.want || put.GetKeepExpiry() != (test.want == 0) {
+		if put.GetExpireTime().GetSeconds() != test.want || put.GetKeepExpiry() != (test.want == 0) || !put.GetInheritsExpiry() {
 			t.Errorf("%s: got %v", name, put)
 		}
 	}

@@ -357,9 +357,9 @@ func (u *update) send(ctx context.Context, change Change) (*WriteResult, error) 
 
 // expiryOfWrite returns the expiry option for the next put, or nil for the bucket's TTL.
 //
-// It replaces WithKeptExpiry with the latest expiration time that the update read. The server keeps the expiry only of
-// versions that it still holds, so it would store the value without one if a concurrent write had superseded those
-// versions or they had expired. In a linearizable bucket, such a put fails instead.
+// For WithKeptExpiry, it asks the server to keep the key's current expiration time. The latest time that the update
+// read applies if the value is gone by then, or if the server is older than 0.8.0. A linearizable key needs no such
+// fallback, because its put fails if the value is gone.
 func (u *update) expiryOfWrite() PutOption {
 	if _, kept := u.expiry.(keepExpiryOption); !kept {
 		return u.expiry
@@ -369,18 +369,18 @@ func (u *update) expiryOfWrite() PutOption {
 		switch {
 		case version.Deleted:
 		case version.ExpireTime.IsZero() || u.linearizable:
-			return u.expiry
+			return inheritedExpiry{u.expiry}
 		case version.ExpireTime.After(latest):
 			latest = version.ExpireTime
 		}
 	}
 	switch {
 	case !latest.IsZero():
-		return WithExpireTime(latest)
+		return inheritedExpiry{WithExpireTime(latest)}
 	case u.createsWithDefaultTTL:
 		return nil
 	default:
-		return u.expiry
+		return inheritedExpiry{u.expiry}
 	}
 }
 

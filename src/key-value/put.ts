@@ -30,6 +30,7 @@ export const put: ClientOperation<'put'> = {
       value: encodeValue(value),
       causality,
       expiry: mayBeKept ? { ...expiry, mayBeKept } : expiry,
+      inheritsExpiry: request.inheritsExpiry,
       requestId,
       expirySum: requestId && expirySumOf(request.expiry),
       isRetry: requestId !== undefined && (options?.retry === true || run.how.isRetry),

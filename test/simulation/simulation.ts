@@ -13,6 +13,7 @@ import { linearizableKeys } from '../checkers/linearizable-keys.ts';
 import { resourcesAtRest } from '../checkers/resources-at-rest.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { WorkloadClient } from '../workload/client.ts';
+import type { ExportingTransport } from '../workload/exporter.ts';
 import { HistoryRecorder } from '../workload/history-recorder.ts';
 import { expiringKey } from '../workload/profiles/updater-profile.ts';
 import { checkAddresses } from './check-addresses.ts';
@@ -276,10 +277,15 @@ class Simulation {
     const [plan, cluster, env, time] = [this.#plan, this.#cluster, this.#clientEnv, this.#time];
     await this.#startNodes(settleMs + adoptedWithinMs);
     if (this.#lateFounder === undefined) await this.#untilReady();
-    await withSimulatedClients(libraries, env, cluster.connections('user', this.#clientOwner), async () => {
+    const connections = cluster.connections('user', this.#clientOwner);
+    const operator = () => connections.find(({ isListening }) => isListening) as ExportingTransport;
+    await withSimulatedClients(libraries, env, connections, async () => {
       const random = this.#world.randomFor('users');
       const isChanging = (): boolean => this.#operators.some(({ isDone }) => !isDone);
-      this.#users = new Users({ plan, libraries, cluster, env, time, random, isChanging }, usersPlan);
+      this.#users = new Users(
+        { plan, libraries, cluster, operator, env, time, random, isChanging },
+        usersPlan,
+      );
       cluster.faults.schedule(plan, this.#scheduler.nowMicros);
       this.#startOperators();
       await this.#users.work();

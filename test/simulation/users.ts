@@ -6,6 +6,8 @@ import type { Env } from '../../src/env/env.ts';
 import { behavesLikeAMap, callText, type MapCall } from '../checkers/behaves-like-a-map.ts';
 import type { Violation } from '../checkers/history.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
+import { copyKey } from '../workload/copy-key.ts';
+import type { ExportingTransport } from '../workload/exporter.ts';
 import { type KeyType, type Moment, TypedKey } from '../workload/typed-key.ts';
 import { conflictPolicyOf, isLinearizableBucket, linearizableBucket } from '../workload/workload-buckets.ts';
 import type { SeedPlan, UsersPlan } from './plan/seed-plan.ts';
@@ -21,6 +23,8 @@ export interface UsersDependencies {
   readonly plan: SeedPlan;
   readonly libraries: readonly ClientLibrary[];
   readonly cluster: Cluster;
+  /** Returns a connection to a node that is up. */
+  readonly operator: () => ExportingTransport;
   readonly env: Env;
   readonly time: VirtualTime;
   readonly random: SeededRandom;
@@ -36,6 +40,8 @@ const longMs = 1_800_000;
 /** The time in which a new or upgraded cluster must adopt the newest storage format. */
 export const adoptedWithinMs = 3_000;
 const reclaimedWithinMs = 300_000;
+/** A CRDT is reclaimed a minute after it has expired. */
+const crdtReclaimedMs = 65_000;
 const finishedWithinMs = 120_000;
 /** How late a linearizable value may expire without any downtime. */
 const linearizableLateMs = 500;
@@ -80,6 +86,7 @@ export class Users {
       ...buckets.flatMap((bucket) => programs.map((program) => repeat(bucket, program))),
       repeat('short-lived', this.#edit),
       repeat(linearizableBucket.name, this.#revisit),
+      ...(this.#plan.story === 'lag' ? [this.#restoreTwice()] : []),
     ]);
     if (this.#plan.reclaiming === undefined) return;
     // A read through a node with a wrong clock must not destroy a value either.
@@ -148,6 +155,9 @@ export class Users {
       () => this.#overlap(() => key.delete(), touch),
       () => (this.#now().isLegacy ? key.update() : this.#overlap(() => key.update(), extend)),
     ];
+    // Two updates would conflict in a bucket with siblings, and the clients of earlier releases lose the touch.
+    if (bucket === 'lww' && this.#plan.story !== 'upgrade')
+      steps.push(() => put().then(() => key.update(() => extend().then(() => key.update()))));
     yield put();
     for (let step = 0; step < 5; step++) {
       yield random.pick(steps)();
@@ -219,6 +229,20 @@ export class Users {
       await change();
       await sleep(env.timers, watchLagMs + random.between(1, 2 * shortMs));
     }, lagMs);
+  }
+
+  /** Restores a set, and again after the copy has expired and been reclaimed. Only the second backup has the touch. */
+  async #restoreTwice(): Promise<void> {
+    const { env, operator } = this.#deps;
+    const key = this.#newKey('default', 'saved', 'set');
+    const copy = this.#newKey('lww', 'restored', 'set');
+    await key.add(sessionMs);
+    await copyKey(operator(), key, copy);
+    await key.touch(longMs);
+    await key.add(sessionMs);
+    await sleep(env.timers, sessionMs + crdtReclaimedMs);
+    if (!(await copyKey(operator(), key, copy))) this.#violate('liveness', copy, 'a restore failed');
+    copy.calls.push(...key.calls);
   }
 
   /** Waits until the abandoned values have left the disks of these nodes. */

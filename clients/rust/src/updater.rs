@@ -29,9 +29,8 @@ pub(crate) struct UpdateOptions {
 
 /// Returns the expiry that preserves the expiration of the values in `found`, or `None` if there are no values.
 ///
-/// The server's `keep_expiry` looks at the values that the write replaces. If they expired or were replaced after the
-/// read, the write would never expire, so this function prefers an explicit time. A linearizable write doesn't need one,
-/// because it fails if the key has changed.
+/// It is the fallback for `inherits_expiry`, and applies if the values are gone when the write arrives, or if the server
+/// is older than 0.8.0. A linearizable write doesn't need a time, because it fails if the key has changed.
 fn kept_expiry(found: &GetResult) -> Option<put_request::Expiry> {
     let times: Option<Vec<SystemTime>> = match found {
         GetResult::Absent(_) => return None,
@@ -187,11 +186,14 @@ impl<'a> Updater<'a> {
         let context = context.as_bytes().clone();
         let options = Some(options.into());
         if let Some(value) = value {
+            // An update chooses an expiry only through a TTL.
+            let is_kept = !matches!(expiry, None | Some(put_request::Expiry::Ttl(_)));
             let request = proto::PutRequest {
                 key,
                 value: Some(value.into()),
                 causality: Some(put_request::Causality::Context(context)),
                 expiry,
+                inherits_expiry: is_kept.then_some(true),
                 options,
                 ..proto::PutRequest::default()
             };

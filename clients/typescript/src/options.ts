@@ -184,6 +184,9 @@ export function wireCausality(options: Causality): PutRequest['causality'] {
   return undefined;
 }
 
+/** The key of an option that only updates pass to a put. It sets `PutRequest.inherits_expiry`. */
+export const inheritsExpiry: unique symbol = Symbol('inheritsExpiry');
+
 export function wireExpiry(options: Expiry): PutRequest['expiry'] {
   const { ttlMs, expireTime, keepExpiry = false } = options;
   if (countDefined(ttlMs, expireTime) + Number(keepExpiry) > 1) {

@@ -23,6 +23,7 @@ import type { LinearizableBuckets } from './linearizable-buckets.ts';
 import {
   type DeleteOptions,
   type Expiry,
+  inheritsExpiry,
   type Key,
   type PutOptions,
   type ReadOptions,
@@ -70,6 +71,7 @@ export class Requests {
       value: wireValue(value),
       causality: wireCausality(options),
       expiry: wireExpiry(options),
+      inheritsExpiry: inheritsExpiry in options || undefined,
       options: this.#wireWriteOptions(bucket, options, requestId),
     };
   }

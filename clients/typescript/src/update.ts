@@ -10,14 +10,15 @@
 import { raceBackoffMs } from './backoff.ts';
 import type { Context } from './context.ts';
 import { ConflictError, type ErrorReason, KindredError } from './error.ts';
-import type {
-  CallOptions,
-  DeleteOptions,
-  Expiry,
-  GetOptions,
-  PutOptions,
-  ReadOptions,
-  WriteOptions,
+import {
+  type CallOptions,
+  type DeleteOptions,
+  type Expiry,
+  type GetOptions,
+  inheritsExpiry,
+  type PutOptions,
+  type ReadOptions,
+  type WriteOptions,
 } from './options.ts';
 import type { Resolver } from './resolver.ts';
 import type { GetResult, WriteResult } from './results.ts';
@@ -254,15 +255,13 @@ class Update {
 
   #expiry(found: GetResult): Expiry {
     const { ttlMs, expireTime, keepExpiry, keepsExpiryByDefault = false } = this.#options;
-    if (ttlMs !== undefined || expireTime !== undefined) return this.#options;
+    if (ttlMs !== undefined || expireTime !== undefined) return { ttlMs, expireTime, keepExpiry };
     return (keepExpiry ?? (keepsExpiryByDefault && found.state !== 'absent')) ? keptExpiry(found) : {};
   }
 
   #write(value: Value | undefined, context: Context, expiry: Expiry): Promise<WriteResult> {
     const options = { ...this.#options.write, context, ...this.#call() };
-    if (value === undefined) return this.#key.delete(options);
-    const { ttlMs, expireTime, keepExpiry } = expiry;
-    return this.#key.put(value, { ...options, ttlMs, expireTime, keepExpiry });
+    return value === undefined ? this.#key.delete(options) : this.#key.put(value, { ...options, ...expiry });
   }
 
   /** Backs off with jitter so that concurrent writers don't collide again. Returns false if the delay would pass the deadline. */
@@ -284,17 +283,17 @@ class Update {
 }
 
 /**
- * Returns the expiration time that was read. The server's `keepExpiry` isn't enough, because it stores a value that never expires if
- * the old value has expired or a concurrent write has replaced it. In a linearizable bucket, such a write fails instead.
+ * Asks the server to keep the key's current expiration time. The time that was read applies if the value is gone by then, or if the server
+ * is older than 0.8.0. A linearizable key needs no such fallback, because its write fails if the value is gone.
  */
-function keptExpiry(found: GetResult): Expiry {
+function keptExpiry(found: GetResult): Expiry & { readonly [inheritsExpiry]: true } {
   const times = versionsOf(found)
     .filter(({ kind }) => kind === 'value')
     .map(({ expireTime }) => expireTime?.getTime() ?? Number.POSITIVE_INFINITY);
   const latest = Math.max(...times);
   return found.revision === undefined && Number.isFinite(latest)
-    ? { expireTime: new Date(latest) }
-    : { keepExpiry: true };
+    ? { [inheritsExpiry]: true, expireTime: new Date(latest) }
+    : { [inheritsExpiry]: true, keepExpiry: true };
 }
 
 function isTimeout(error: unknown): boolean {

@@ -152,6 +152,7 @@ async function resolveKey(run: ResolveRun, keyText: string): Promise<number> {
     value: choice.kind === 'value' ? choice.value : undefined,
     causality,
     expiry: latestExpiry(before.versions),
+    inheritsExpiry: true,
     options,
   });
   const deleted = choice.kind === 'deletion';
@@ -162,8 +163,8 @@ async function resolveKey(run: ResolveRun, keyText: string): Promise<number> {
 }
 
 /**
- * Returns the latest expiration time of the siblings, so that a value such as a login session still expires. `keep_expiry` would
- * lose that time if the siblings were replaced or expired before the write arrived.
+ * Returns the latest expiration time of the siblings. It applies if they are deleted or expire before the write arrives, or if the
+ * node's release ignores `inherits_expiry`.
  */
 function latestExpiry(versions: readonly Version[]): PutRequest['expiry'] {
   const times = versions.filter(({ body }) => body?.$case === 'value').map(({ expireTime }) => expireTime);

@@ -1,8 +1,9 @@
 import { crc32 } from 'node:zlib';
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { type Change, valuesOf } from '../crdt/fields.ts';
 import { replicaId } from '../identity.ts';
 import type { ConflictPolicy } from '../layout/bucket.ts';
+import { updateContent } from '../linearizable/key-content.ts';
 import { type Actor, allWrites } from './clocks.ts';
 import { decide } from './coordinated-update.ts';
 import { type CausalContext, contextOf, hasLiveState, mergeRecords, type VersionedRecord } from './record.ts';
@@ -375,3 +376,66 @@ test('a record can be collected once its value is deleted or has expired', () =>
     ttlMicros: 0,
   });
 });
+
+test.for<[string, Change]>([
+  ['disabling a flag', { path: [], type: 'flag', change: false }],
+  ['adding 0 to a counter', count(0n)],
+  ['adding 0 to a grow-only counter', { path: [], type: 'countUp', change: 0n }],
+  ['adding no members to a set', { path: [], type: 'set', change: { add: [], remove: [] } }],
+  ['adding no members to a once-set', { path: [], type: 'onceSet', change: { add: [], remove: [] } }],
+])('%s creates no value, so the next update sets the TTL', ([, change]) => {
+  for (const policy of ['siblings', 'last-write-wins'] as const) {
+    const a = new Replica(1, policy);
+    a.update([change]);
+    expect(hasLiveState(a.record, now)).toBe(false);
+    a.update([count(1n)], { expiresAt: now + 500 });
+    expect(a.record?.state?.expiry.expiresAt).toBe(now + 500);
+  }
+  const absent = { value: undefined, revision: 0 };
+  expect(updateContent(absent, [change], 3, 1)).toMatchObject({ kind: 'updated', content: undefined });
+});
+
+describe.for(['siblings', 'last-write-wins'] as const)(
+  'a put that inherits the expiry under %s',
+  (policy) => {
+    const readEnd = now + 500;
+    const value = member('v');
+
+    /** Writes a value, and returns the steps that can follow a read of it. */
+    function afterRead() {
+      const a = new Replica(1, policy);
+      const put = { value, expiry: { kind: 'at', micros: readEnd }, requestId: undefined } as const;
+      a.decide({ ...put, causality: { kind: 'blind', mode: 'overwrite' } });
+      const context = contextOf(a.record);
+      const causality = { kind: 'context', context } as const;
+      const touch = { context, condition: undefined, expirySum: 0, requestId: undefined };
+      return {
+        touch: (expiresAt: number | undefined) => a.decide({ ...touch, expiresAt }, { hasTouches: true }),
+        remove: () => a.write(undefined, causality),
+        /** Returns the expiry of the new version. */
+        update: (nowMicros = now) => {
+          a.decide({ ...put, causality, inheritsExpiry: true }, { nowMicros });
+          return a.record?.versions.at(-1)?.expiresAt;
+        },
+      };
+    }
+
+    test.for([readEnd + 100, readEnd - 100, undefined])('keeps a touch to %s in a race', (end) => {
+      const { touch, update } = afterRead();
+      touch(end);
+      expect([update(), update()]).toEqual([end, end]);
+    });
+
+    test('does not revive a value that a touch has ended', () => {
+      const { touch, update } = afterRead();
+      touch(now + 100);
+      expect(update(now + 200)).toBe(now + 100);
+    });
+
+    test('uses the time that was read if the value is gone', () => {
+      const { remove, update } = afterRead();
+      remove();
+      expect(update()).toBe(readEnd);
+    });
+  },
+);

@@ -21,6 +21,7 @@ import {
   addVersion,
   type CausalContext,
   changedAt,
+  clockReaches,
   closureOf,
   contextAfterWrite,
   contextCovers,
@@ -39,6 +40,8 @@ import {
 import { contextBytesMax, contextLength } from './record-codec.ts';
 import { hasSeenRequest } from './request-memory.ts';
 import type { Causality, WriteDecision, WriteIntent, WriteRules } from './write-intent.ts';
+
+const noVersions: readonly Version[] = [];
 
 export function decideWrite(
   local: VersionedRecord | undefined,
@@ -83,12 +86,18 @@ export function decideWrite(
     : rules.tick(latestWrittenAt(seen, local));
   if (writtenAt > (intent.startByMicros ?? writtenAt)) return { kind: 'rejected', why: 'late' };
   const storesSum = rules.hasTouches === true && intent.expiry.kind !== 'never';
+  // A replica that lacks what the client has read may hold an older value, whose expiry is obsolete.
+  const inherits = intent.inheritsExpiry === true && clockReaches(known, seen);
+  const inherited = inherits ? valuesToInherit(held, hasSeen, rules.nowMicros) : noVersions;
   const version: Version = {
     dot,
     clock: seen.clock,
     value,
     writtenAt,
-    expiresAt: expiresAt(intent, lastWriteWins ? held : superseded, hasSeen, rules.nowMicros),
+    expiresAt:
+      inherited.length > 0
+        ? latestExpiry(inherited)
+        : expiresAt(intent, lastWriteWins ? held : superseded, hasSeen, rules.nowMicros),
     requestId,
     expirySum: storesSum ? intent.expirySum : undefined,
     touch: undefined,
@@ -226,6 +235,22 @@ export function latestWrittenAt(seen: CausalContext, local: VersionedRecord | un
   let latest = Math.max(seen.writtenAt, local?.state?.changedAt ?? 0);
   for (const version of local?.versions ?? []) latest = Math.max(latest, changedAt(version));
   return latest;
+}
+
+/** Returns the live values, and those that a touch has ended since the client read them. */
+function valuesToInherit(
+  held: readonly Version[],
+  hasSeen: (dot: Dot) => boolean,
+  nowMicros: number,
+): readonly Version[] {
+  const isTouchedSince = ({ dot, touch }: Version): boolean =>
+    touch !== undefined && hasSeen(dot) && !hasSeen(touch.dot);
+  return held.filter((version) => isLive(version, nowMicros) || isTouchedSince(version));
+}
+
+function latestExpiry(versions: readonly Version[]): number | undefined {
+  const latest = Math.max(...versions.map((version) => version.expiresAt ?? Number.POSITIVE_INFINITY));
+  return Number.isFinite(latest) ? latest : undefined;
 }
 
 function expiresAt(

@@ -125,7 +125,10 @@ function needOfWrite(
   // A restart of an earlier release puts the hybrid clocks ahead, and such a member doesn't report that it has outranked a put.
   if (!hasSiblings && hybridMicros > nowMicros + wallResolutionMicros && hasSilentMember?.())
     return 'own-level';
-  const keepsExpiry = expiry.kind === 'keep' || (expiry.kind === 'at' && expiry.mayBeKept === true);
+  const keepsExpiry =
+    intent.inheritsExpiry === true ||
+    expiry.kind === 'keep' ||
+    (expiry.kind === 'at' && expiry.mayBeKept === true);
   return keepsExpiry || intent.isRetry === true || actsOnStored(intent, conflictPolicy)
     ? 'own-level'
     : 'nothing';

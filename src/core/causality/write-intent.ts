@@ -12,7 +12,7 @@ export type Causality =
 
 /**
  * `keep` uses the latest expiry among the versions that the write supersedes. `mayBeKept` marks a time that the writer may have copied
- * from its read, as the clients' updates do. Such a time doesn't undo a touch that has extended the value since that read.
+ * from its read, as the updates of clients up to 0.7.0 do. Such a time doesn't undo a touch that has extended the value since that read.
  */
 export type Expiry =
   | { readonly kind: 'at'; readonly micros: number; readonly mayBeKept?: boolean }
@@ -24,6 +24,8 @@ export interface WriteIntent {
   readonly value: Uint8Array | undefined;
   readonly causality: Causality;
   readonly expiry: Expiry;
+  /** Takes the latest expiry among the key's values, seen or not. `expiry` applies only if there are none. */
+  readonly inheritsExpiry?: boolean | undefined;
   readonly requestId: Uint8Array | undefined;
   /** See `Version.expirySum`. Set only if the write has a request ID. */
   readonly expirySum?: number | undefined;

@@ -12,6 +12,7 @@ import {
 import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import type { TotalRejection } from '../../core/linearizable/running-totals.ts';
 import { shownRecord } from '../../core/linearizable/shown-record.ts';
+import type { PutRequest } from '../../gen/kindred/v1/kv.ts';
 import type { ChangedValue } from '../../linearizable/core/key-request.ts';
 import type { OperationDependencies } from '../operation.ts';
 import type { WireExpiry } from '../request-options.ts';
@@ -47,10 +48,12 @@ export function replaceRejection(
 export function putValue(
   state: LinearizableRecord,
   content: Uint8Array,
-  expiry: WireExpiry,
+  request: Pick<PutRequest, 'expiry' | 'inheritsExpiry'>,
   bucket: Bucket,
   nowMicros: number,
 ): ChangedValue {
+  const inherits = request.inheritsExpiry === true && state.value !== undefined;
+  const expiry: WireExpiry = inherits ? { $case: 'keepExpiry', value: true } : request.expiry;
   // An attached value expires with its lease, so keeping the expiry keeps the attachment.
   const lease = expiry?.$case === 'keepExpiry' ? state.lease : undefined;
   return { value: content, expiresAt: expiresAt(expiry, bucket, state, nowMicros), lease };
@@ -67,7 +70,7 @@ export function updatedValue(
   node: OperationDependencies,
 ): ChangedValue | OperationError | UncountedTotal {
   const { recordBytesMax } = node.limits;
-  const updated = updateContent(state, changes, node.membersMax, stamp);
+  const updated = updateContent(state, changes, node.membersMax, stamp, node.isTransfer);
   if (updated.kind === 'type-mismatch') return typeMismatch(state);
   if (updated.kind === 'too-many-members') return tooManyMembers();
   if (updated.kind !== 'updated') return updated.kind;

@@ -50,7 +50,7 @@ export async function putLinearizable(
   let error: OperationError | undefined;
   const change = (state: LinearizableRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
     error = putRejection(state, content, key.bucket, node);
-    return error === undefined ? putValue(state, content, request.expiry, key.bucket, nowMicros) : undefined;
+    return error === undefined ? putValue(state, content, request, key.bucket, nowMicros) : undefined;
   };
   const { condition, mark, isRetry } = choices;
   const operation = run.keyOperation(key, { condition, change, mark, isRetry });

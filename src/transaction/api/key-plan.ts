@@ -245,14 +245,14 @@ function changeOf(
 }
 
 function putOf(
-  { value, expiry }: PutRequest,
+  { value, expiry, inheritsExpiry }: PutRequest,
   bucket: Bucket,
   lease: Lease | undefined,
   node: OperationDependencies,
 ): Change {
   if (value === undefined) throw invalid('value', 'is required; to store zero bytes, send an empty Value');
   checkValue(value, bucket.valueBytesMax, node.limits);
-  if (lease !== undefined && expiry !== undefined)
+  if (lease !== undefined && (expiry !== undefined || inheritsExpiry === true))
     throw invalid('expiry', 'cannot be combined with a lease, because the value expires with the lease');
   expiryFromNow(expiry, bucket, node);
   requireUpgrade({ expiry }, bucket, node);
@@ -260,7 +260,7 @@ function putOf(
   return (state, _stamp, nowMicros) =>
     putRejection(state, content, bucket, node) ??
     (lease === undefined
-      ? putValue(state, content, expiry, bucket, nowMicros)
+      ? putValue(state, content, { expiry, inheritsExpiry }, bucket, nowMicros)
       : { value: content, expiresAt: undefined, lease });
 }
 

@@ -50,6 +50,26 @@ export const brokenExpiry: readonly BrokenVersion[] = [
     ],
   },
   {
+    name: 'racing-update-undoes-touch',
+    bug: 'An update stores the expiration time that it read, although a touch and another update have followed that read.',
+    repeats: 'Release 0.7.0',
+    profile: 'users',
+    patches: [{ file: 'src/key-value/put.ts', was: 'inheritsExpiry: request.inheritsExpiry,', becomes: '' }],
+  },
+  {
+    name: 'reclaiming-removes-members',
+    bug: "A merge takes a reclaimed set's members for removed, so a second restore empties the set.",
+    repeats: 'Release 0.7.0',
+    profile: 'users',
+    patches: [
+      {
+        file: 'src/core/crdt/typed-state.ts',
+        was: 'if (isReclaimed === isReclaimedState(b)) return',
+        becomes: 'return',
+      },
+    ],
+  },
+  {
     name: 'reclaiming-needs-all-replicas',
     bug: 'An expired value keeps its space while one of its replicas is down.',
     repeats: 'Release 0.6.0',

@@ -113,9 +113,12 @@ class Operations:
         ttl: timedelta | float | None = None,
         expire_time: datetime | None = None,
         keep_expiry: bool = False,
+        inherits_expiry: bool = False,
         write: WriteOptions | None = None,
     ) -> Steps[PutResult]:
         request = self.requests.put(bucket, key, value, context, blind, ttl, expire_time, keep_expiry, write)
+        if inherits_expiry:
+            request.inherits_expiry = True
         response: kv_pb2.PutResponse = yield from self._write(
             "Put", request, bucket, request.key.key, inherited=write is None
         )

@@ -265,8 +265,8 @@ def _store(
     context = seen.context
     if value is None:
         return (yield from operations.delete(bucket, key, context=context, write=write))
-    if keep_expiry and (latest := _expire_time(seen)) is not None:
-        expire_time, keep_expiry = latest, False
+    if keep_expiry:
+        expire_time = _expire_time(seen)
     steps = operations.put(
         bucket,
         key,
@@ -274,18 +274,18 @@ def _store(
         context=context,
         ttl=ttl,
         expire_time=expire_time,
-        keep_expiry=keep_expiry,
+        keep_expiry=keep_expiry and expire_time is None,
+        inherits_expiry=keep_expiry,
         write=write,
     )
     return (yield from steps)
 
 
 def _expire_time(seen: GetResult) -> datetime | None:
-    """Returns the expiration time to send instead of `keep_expiry`, or None to leave it to the server.
+    """Returns the fallback for `inherits_expiry`, or None to send `keep_expiry`.
 
-    The server copies the time from the versions that a write replaces. If a racing write has already replaced
-    them, or they have just expired, it finds none and stores the value permanently. A linearizable key is
-    exempt, because its write fails if the key has changed, and a concurrent touch must be preserved.
+    The time that was read applies if the value is gone when the write arrives, or if the server is older than
+    0.8.0. A linearizable key needs no fallback, because its write fails if the value is gone.
     """
     times = [version.expire_time for version in versions_of(seen) if not version.deleted]
     if seen.revision is not None or None in times:

@@ -46,7 +46,7 @@ export function ResolveDialog(props: ResolveProps): ReactElement {
     const limits = { timeoutMs: writeTimeoutMs };
     const written = await (value === undefined
       ? keyValue.delete(request, limits)
-      : keyValue.put({ ...request, value, expiry }, limits));
+      : keyValue.put({ ...request, value, expiry, inheritsExpiry: true }, limits));
     onWritten(written.context);
     return 'Your decision was stored.';
   };

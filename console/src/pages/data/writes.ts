@@ -72,13 +72,16 @@ export function createValue(target: Target, value: ValueInit, ttlMs: number | un
 /** Replaces the value, and keeps its expiration time. */
 export function replaceValue(target: Target, value: ValueInit): Write {
   const expiry = expiryOf(target.seen);
-  return put({ key: keyMessage(target.address), value, expiry, ...causality(target) }, changed);
+  return put(
+    { key: keyMessage(target.address), value, expiry, inheritsExpiry: true, ...causality(target) },
+    changed,
+  );
 }
 
 function expiryOf({ versions: [version], revision }: GetResponse): Expiry {
   // A deleted key has no expiration time to keep, so the bucket's default TTL applies.
   if (version === undefined) return after(undefined);
-  // keep_expiry would make the value permanent if a concurrent write had replaced the version that the user saw.
+  // keep_expiry would make the value permanent if the version that the user saw had expired or been deleted.
   return version.expireTime === undefined || revision !== undefined
     ? { case: 'keepExpiry', value: true }
     : { case: 'expireTime', value: version.expireTime };

@@ -390,9 +390,15 @@ type PutRequest struct {
 	//
 	// Set an empty ID if you won't wait. Default: unset, in which case all such puts share one place in the queue.
 	// In both cases, the queue can delay the put by up to 250 ms, but never rejects it.
-	WaiterId      *string `protobuf:"bytes,13,opt,name=waiter_id,json=waiterId,proto3,oneof" json:"waiter_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WaiterId *string `protobuf:"bytes,13,opt,name=waiter_id,json=waiterId,proto3,oneof" json:"waiter_id,omitempty"`
+	// Whether the new version takes the latest expiration time of the values that the key has when the write arrives,
+	// even of those that `context` doesn't cover. `expiry` then applies only if the key has no value left. If a touch
+	// has made a value expire since `context` was read, the new version is expired too. Default: false.
+	//
+	// Set this field in a read-modify-write, and set `expiry` to what you have read. Releases before 0.8.0 ignore it.
+	InheritsExpiry *bool `protobuf:"varint,14,opt,name=inherits_expiry,json=inheritsExpiry,proto3,oneof" json:"inherits_expiry,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PutRequest) Reset() {
@@ -542,6 +548,13 @@ func (x *PutRequest) GetWaiterId() string {
 	return ""
 }
 
+func (x *PutRequest) GetInheritsExpiry() bool {
+	if x != nil && x.InheritsExpiry != nil {
+		return *x.InheritsExpiry
+	}
+	return false
+}
+
 type isPutRequest_Causality interface {
 	isPutRequest_Causality()
 }
@@ -575,7 +588,7 @@ type PutRequest_Ttl struct {
 type PutRequest_ExpireTime struct {
 	// The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
 	// immediately reads as absent. Outside of linearizable buckets, if a touch has set a later time since `context` was
-	// read, that time applies instead.
+	// read, that time applies instead. To keep a value's expiration time, set `inherits_expiry` too.
 	ExpireTime *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=expire_time,json=expireTime,proto3,oneof"`
 }
 
@@ -1491,7 +1504,9 @@ type Change struct {
 	// The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
 	// bytes each. Default: empty, which refers to the key's top-level value.
 	Path []string `protobuf:"bytes,1,rep,name=path,proto3" json:"path,omitempty"`
-	// The change to make. Required. Every change except `remove` creates the field if it doesn't exist.
+	// The change to make. Required. Every change except `remove` creates the field if it doesn't exist. However, an
+	// absent key stays absent if the update only disables flags, adds 0 to counters, or adds no members to sets. Removing
+	// a member from a two-phase set does create the key.
 	//
 	// Types that are valid to be assigned to Change:
 	//
@@ -3730,7 +3745,7 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\vSTATE_FOUND\x10\x01\x12\x12\n" +
 	"\x0eSTATE_CONFLICT\x10\x02\x12\x10\n" +
 	"\fSTATE_ABSENT\x10\x03B\v\n" +
-	"\t_revision\"\x85\x05\n" +
+	"\t_revision\"\xc7\x05\n" +
 	"\n" +
 	"PutRequest\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x12'\n" +
@@ -3749,7 +3764,8 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	" \x01(\bH\x03R\rreturnCurrent\x88\x01\x01\x12$\n" +
 	"\vkeeps_later\x18\f \x01(\bH\x04R\n" +
 	"keepsLater\x88\x01\x01\x12 \n" +
-	"\twaiter_id\x18\r \x01(\tH\x05R\bwaiterId\x88\x01\x01B\v\n" +
+	"\twaiter_id\x18\r \x01(\tH\x05R\bwaiterId\x88\x01\x01\x12,\n" +
+	"\x0finherits_expiry\x18\x0e \x01(\bH\x06R\x0einheritsExpiry\x88\x01\x01B\v\n" +
 	"\tcausalityB\b\n" +
 	"\x06expiryB\f\n" +
 	"\n" +
@@ -3757,7 +3773,8 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\x0f_return_currentB\x0e\n" +
 	"\f_keeps_laterB\f\n" +
 	"\n" +
-	"_waiter_id\"j\n" +
+	"_waiter_idB\x12\n" +
+	"\x10_inherits_expiry\"j\n" +
 	"\x12WaitForLockRequest\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x12\x1b\n" +
 	"\twaiter_id\x18\x02 \x01(\tR\bwaiterId\x12\x14\n" +

@@ -161,6 +161,7 @@ class PutRequest(_message.Message):
     RETURN_CURRENT_FIELD_NUMBER: _builtins.int
     KEEPS_LATER_FIELD_NUMBER: _builtins.int
     WAITER_ID_FIELD_NUMBER: _builtins.int
+    INHERITS_EXPIRY_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
     """A context from an earlier response for this key, at most 64 KiB. The write replaces exactly the versions that the
     context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
@@ -199,6 +200,13 @@ class PutRequest(_message.Message):
     Set an empty ID if you won't wait. Default: unset, in which case all such puts share one place in the queue.
     In both cases, the queue can delay the put by up to 250 ms, but never rejects it.
     """
+    inherits_expiry: _builtins.bool
+    """Whether the new version takes the latest expiration time of the values that the key has when the write arrives,
+    even of those that `context` doesn't cover. `expiry` then applies only if the key has no value left. If a touch
+    has made a value expire since `context` was read, the new version is expired too. Default: false.
+
+    Set this field in a read-modify-write, and set `expiry` to what you have read. Releases before 0.8.0 ignore it.
+    """
     @_builtins.property
     def key(self) -> _types_pb2.Key:
         """The key to write. Required."""
@@ -223,7 +231,7 @@ class PutRequest(_message.Message):
     def expire_time(self) -> _timestamp_pb2.Timestamp:
         """The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
         immediately reads as absent. Outside of linearizable buckets, if a touch has set a later time since `context` was
-        read, that time applies instead.
+        read, that time applies instead. To keep a value's expiration time, set `inherits_expiry` too.
         """
 
     @_builtins.property
@@ -246,13 +254,16 @@ class PutRequest(_message.Message):
         return_current: _builtins.bool | None = ...,
         keeps_later: _builtins.bool | None = ...,
         waiter_id: _builtins.str | None = ...,
+        inherits_expiry: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_keeps_later", b"_keeps_later", "_return_current", b"_return_current", "_waiter_id", b"_waiter_id", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "keep_expiry", b"keep_expiry", "keeps_later", b"keeps_later", "key", b"key", "never", b"never", "options", b"options", "return_current", b"return_current", "ttl", b"ttl", "value", b"value", "waiter_id", b"waiter_id"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_inherits_expiry", b"_inherits_expiry", "_keeps_later", b"_keeps_later", "_return_current", b"_return_current", "_waiter_id", b"_waiter_id", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "inherits_expiry", b"inherits_expiry", "keep_expiry", b"keep_expiry", "keeps_later", b"keeps_later", "key", b"key", "never", b"never", "options", b"options", "return_current", b"return_current", "ttl", b"ttl", "value", b"value", "waiter_id", b"waiter_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_keeps_later", b"_keeps_later", "_return_current", b"_return_current", "_waiter_id", b"_waiter_id", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "keep_expiry", b"keep_expiry", "keeps_later", b"keeps_later", "key", b"key", "never", b"never", "options", b"options", "return_current", b"return_current", "ttl", b"ttl", "value", b"value", "waiter_id", b"waiter_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_inherits_expiry", b"_inherits_expiry", "_keeps_later", b"_keeps_later", "_return_current", b"_return_current", "_waiter_id", b"_waiter_id", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "inherits_expiry", b"inherits_expiry", "keep_expiry", b"keep_expiry", "keeps_later", b"keeps_later", "key", b"key", "never", b"never", "options", b"options", "return_current", b"return_current", "ttl", b"ttl", "value", b"value", "waiter_id", b"waiter_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__condition: _TypeAlias = _typing.Literal["condition"]  # noqa: Y015
     _WhichOneofArgType__condition: _TypeAlias = _typing.Literal["_condition", b"_condition"]  # noqa: Y015
+    _WhichOneofReturnType__inherits_expiry: _TypeAlias = _typing.Literal["inherits_expiry"]  # noqa: Y015
+    _WhichOneofArgType__inherits_expiry: _TypeAlias = _typing.Literal["_inherits_expiry", b"_inherits_expiry"]  # noqa: Y015
     _WhichOneofReturnType__keeps_later: _TypeAlias = _typing.Literal["keeps_later"]  # noqa: Y015
     _WhichOneofArgType__keeps_later: _TypeAlias = _typing.Literal["_keeps_later", b"_keeps_later"]  # noqa: Y015
     _WhichOneofReturnType__return_current: _TypeAlias = _typing.Literal["return_current"]  # noqa: Y015
@@ -265,6 +276,8 @@ class PutRequest(_message.Message):
     _WhichOneofArgType_expiry: _TypeAlias = _typing.Literal["expiry", b"expiry"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__condition) -> _WhichOneofReturnType__condition | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__inherits_expiry) -> _WhichOneofReturnType__inherits_expiry | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__keeps_later) -> _WhichOneofReturnType__keeps_later | None: ...
     @_typing.overload

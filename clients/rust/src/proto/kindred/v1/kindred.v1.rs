@@ -1858,6 +1858,13 @@ pub struct PutRequest {
     /// In both cases, the queue can delay the put by up to 250 ms, but never rejects it.
     #[prost(string, optional, tag="13")]
     pub waiter_id: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whether the new version takes the latest expiration time of the values that the key has when the write arrives,
+    /// even of those that `context` doesn't cover. `expiry` then applies only if the key has no value left. If a touch
+    /// has made a value expire since `context` was read, the new version is expired too. Default: false.
+    ///
+    /// Set this field in a read-modify-write, and set `expiry` to what you have read. Releases before 0.8.0 ignore it.
+    #[prost(bool, optional, tag="14")]
+    pub inherits_expiry: ::core::option::Option<bool>,
     /// Which versions the write replaces. Default: a blind write in the bucket's default mode.
     #[prost(oneof="put_request::Causality", tags="3, 4")]
     pub causality: ::core::option::Option<put_request::Causality>,
@@ -1888,7 +1895,7 @@ pub mod put_request {
         Ttl(::prost_types::Duration),
         /// The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
         /// immediately reads as absent. Outside of linearizable buckets, if a touch has set a later time since `context` was
-        /// read, that time applies instead.
+        /// read, that time applies instead. To keep a value's expiration time, set `inherits_expiry` too.
         #[prost(message, tag="7")]
         ExpireTime(::prost_types::Timestamp),
         /// Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
@@ -2156,13 +2163,17 @@ pub struct Change {
     /// bytes each. Default: empty, which refers to the key's top-level value.
     #[prost(string, repeated, tag="1")]
     pub path: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The change to make. Required. Every change except `remove` creates the field if it doesn't exist.
+    /// The change to make. Required. Every change except `remove` creates the field if it doesn't exist. However, an
+    /// absent key stays absent if the update only disables flags, adds 0 to counters, or adds no members to sets. Removing
+    /// a member from a two-phase set does create the key.
     #[prost(oneof="change::Change", tags="2, 3, 4, 5, 6, 7, 9, 11, 12, 13")]
     pub change: ::core::option::Option<change::Change>,
 }
 /// Nested message and enum types in `Change`.
 pub mod change {
-    /// The change to make. Required. Every change except `remove` creates the field if it doesn't exist.
+    /// The change to make. Required. Every change except `remove` creates the field if it doesn't exist. However, an
+    /// absent key stays absent if the update only disables flags, adds 0 to counters, or adds no members to sets. Removing
+    /// a member from a two-phase set does create the key.
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Change {
         /// Adds this amount to a counter. Use a negative amount to decrement the counter.

@@ -173,7 +173,7 @@ export interface PutRequest {
     /**
      * The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
      * immediately reads as absent. Outside of linearizable buckets, if a touch has set a later time since `context` was
-     * read, that time applies instead.
+     * read, that time applies instead. To keep a value's expiration time, set `inherits_expiry` too.
      */
     { $case: "expireTime"; value: Timestamp }
     | //
@@ -222,7 +222,17 @@ export interface PutRequest {
    * Set an empty ID if you won't wait. Default: unset, in which case all such puts share one place in the queue.
    * In both cases, the queue can delay the put by up to 250 ms, but never rejects it.
    */
-  waiterId?: string | undefined;
+  waiterId?:
+    | string
+    | undefined;
+  /**
+   * Whether the new version takes the latest expiration time of the values that the key has when the write arrives,
+   * even of those that `context` doesn't cover. `expiry` then applies only if the key has no value left. If a touch
+   * has made a value expire since `context` was read, the new version is expired too. Default: false.
+   *
+   * Set this field in a read-modify-write, and set `expiry` to what you have read. Releases before 0.8.0 ignore it.
+   */
+  inheritsExpiry?: boolean | undefined;
 }
 
 /** A request to wait in the queue of a lock. */
@@ -497,7 +507,11 @@ export interface Change {
    * bytes each. Default: empty, which refers to the key's top-level value.
    */
   path: string[];
-  /** The change to make. Required. Every change except `remove` creates the field if it doesn't exist. */
+  /**
+   * The change to make. Required. Every change except `remove` creates the field if it doesn't exist. However, an
+   * absent key stays absent if the update only disables flags, adds 0 to counters, or adds no members to sets. Removing
+   * a member from a two-phase set does create the key.
+   */
   change:
     | //
     /** Adds this amount to a counter. Use a negative amount to decrement the counter. */
@@ -1359,6 +1373,7 @@ function createBasePutRequest(): PutRequest {
     returnCurrent: undefined,
     keepsLater: undefined,
     waiterId: undefined,
+    inheritsExpiry: undefined,
   };
 }
 
@@ -1406,6 +1421,9 @@ export const PutRequest: MessageFns<PutRequest> = {
     }
     if (message.waiterId !== undefined) {
       writer.uint32(106).string(message.waiterId);
+    }
+    if (message.inheritsExpiry !== undefined) {
+      writer.uint32(112).bool(message.inheritsExpiry);
     }
     return writer;
   },
@@ -1527,6 +1545,14 @@ export const PutRequest: MessageFns<PutRequest> = {
             message.waiterId = reader.string();
             continue;
           }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.inheritsExpiry = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1578,6 +1604,11 @@ export const PutRequest: MessageFns<PutRequest> = {
         : isSet(object.waiter_id)
         ? globalThis.String(object.waiter_id)
         : undefined,
+      inheritsExpiry: isSet(object.inheritsExpiry)
+        ? globalThis.Boolean(object.inheritsExpiry)
+        : isSet(object.inherits_expiry)
+        ? globalThis.Boolean(object.inherits_expiry)
+        : undefined,
     };
   },
 
@@ -1617,6 +1648,9 @@ export const PutRequest: MessageFns<PutRequest> = {
     }
     if (message.waiterId !== undefined) {
       obj.waiterId = message.waiterId;
+    }
+    if (message.inheritsExpiry !== undefined) {
+      obj.inheritsExpiry = message.inheritsExpiry;
     }
     return obj;
   },
@@ -1677,6 +1711,7 @@ export const PutRequest: MessageFns<PutRequest> = {
     message.returnCurrent = object.returnCurrent ?? undefined;
     message.keepsLater = object.keepsLater ?? undefined;
     message.waiterId = object.waiterId ?? undefined;
+    message.inheritsExpiry = object.inheritsExpiry ?? undefined;
     return message;
   },
 };

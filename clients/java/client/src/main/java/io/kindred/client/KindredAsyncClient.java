@@ -121,10 +121,17 @@ public final class KindredAsyncClient implements AutoCloseable {
    * @return the write's dot and the context for the next write
    */
   public CompletableFuture<WriteResult> put(Key key, Value value, PutOptions options) {
+    return put(key, value, options, false);
+  }
+
+  /** With {@code inheritsExpiry}, the expiry in the options applies only if the key is absent. */
+  CompletableFuture<WriteResult> put(
+      Key key, Value value, PutOptions options, boolean inheritsExpiry) {
     WriteOptions write = options.write().orElse(defaultWrite).identified();
+    var request = Requests.put(key, value, options, write);
     return engine.write(
         KeyValueServiceGrpc.getPutMethod(),
-        Requests.put(key, value, options, write),
+        inheritsExpiry ? request.toBuilder().setInheritsExpiry(true).build() : request,
         Requests::asRetry,
         key,
         engine.newWrite(key, write),

@@ -151,24 +151,20 @@ final class UpdateOperation {
         update instanceof Update.Put put ? Optional.of(put.value()) : Optional.empty();
     WriteOptions write = options.write().orElse(client.defaultWrite());
     run(
-        () -> store(next, state.context(), expiry(state), begun == 1 ? write : write.anonymous()),
+        () -> store(next, state, expiry(state), begun == 1 ? write : write.anonymous()),
         written -> written(next, written),
         error -> writeFailed(error, state));
   }
 
   private Optional<Expiry> expiry(GetResult state) {
-    if (!(options.expiry().orElse(null) instanceof Expiry.Keep)) {
-      return options.expiry();
-    }
-    return createsWithDefaultTtl && state instanceof GetResult.Absent
-        ? Optional.empty()
-        : Optional.of(kept(state));
+    boolean usesDefault = createsWithDefaultTtl && state instanceof GetResult.Absent;
+    return options.expiry().filter(expiry -> !(usesDefault && expiry instanceof Expiry.Keep));
   }
 
   /**
-   * Returns the latest expiration time that was read. The server can't keep the expiration of a
-   * value that has since expired or been replaced by another writer, so {@link Expiry.Keep} would
-   * make the key permanent. It is safe in a linearizable bucket, where such a write fails.
+   * Returns the latest expiration time that was read. It applies if the value is gone when the
+   * write arrives, or if the server is older than 0.8.0. A linearizable key needs no such fallback,
+   * because its write fails if the value is gone.
    */
   private static Expiry kept(GetResult state) {
     List<Version> values =
@@ -268,7 +264,7 @@ final class UpdateOperation {
     run(
         // Keep the stored expiration, because merging siblings must not extend the value's
         // lifetime.
-        () -> store(value, conflict.context(), Optional.of(kept(conflict)), write),
+        () -> store(value, conflict, Optional.of(Expiry.keep()), write),
         next -> written(value, next),
         error -> {
           if (!LOST_RACE.contains(error.reason())) {
@@ -314,11 +310,15 @@ final class UpdateOperation {
   }
 
   private CompletableFuture<WriteResult> store(
-      Optional<Value> value, CausalContext context, Optional<Expiry> expiry, WriteOptions write) {
+      Optional<Value> value, GetResult read, Optional<Expiry> expiry, WriteOptions write) {
+    CausalContext context = read.context();
     if (value.isEmpty()) {
       return client.delete(key, DeleteOptions.replacing(context).withWrite(write));
     }
     PutOptions put = PutOptions.replacing(context).withWrite(write);
+    if (expiry.orElse(null) instanceof Expiry.Keep) {
+      return client.put(key, value.get(), put.withExpiry(kept(read)), true);
+    }
     return client.put(key, value.get(), expiry.map(put::withExpiry).orElse(put));
   }
 
