@@ -11,6 +11,7 @@ import type { ScanDependencies } from './api/scan-stream.ts';
 import { bucketScan } from './bucket-scan.ts';
 import { scanTokenForm } from './core/resume-token.ts';
 import { StreamTokens } from './core/stream-tokens.ts';
+import { occupiedBlocks } from './occupied-blocks.ts';
 import { type PageCalls, pageCalls } from './page-calls.ts';
 import { PartitionPages, storedRoots } from './partition-pages.ts';
 
@@ -26,10 +27,13 @@ export function buildScans(
   const { env, layout, store } = node;
   const { partitions } = layout;
   const throttle = node.background.throttle('scan');
+  const occupied = occupiedBlocks(store.records, node.trees);
   const pages = new PartitionPages({
     env,
     clusterTime: node.clusterTime,
-    blocks: (listed, range, expected) => store.records.blocksWithin(listed, range, expected),
+    // The pages that a backup copies don't rely on the record counts.
+    blocks: (listed, range, expected, isCompared) =>
+      (isCompared ? occupied : store.records).blocksWithin(listed, range, expected),
     awaitJournal: (request) => node.unfinished.beforePage(request),
     rootsOf: (ownerClass) =>
       storedRoots(node.replica.pending, node.unfinished.partitionsOf(ownerClass), node.trees, ownerClass),

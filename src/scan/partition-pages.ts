@@ -103,11 +103,15 @@ export type RootOf = (partition: PartitionId) => TreeHash | undefined;
 export interface PartitionPagesDependencies {
   readonly env: Pick<Env, 'clock' | 'rarePath'>;
   readonly clusterTime: ClusterTime;
-  /** See `RecordStore.blocksWithin`. Reads a snapshot taken at the first `next()`. Rejects with EngineError. */
+  /**
+   * See `RecordStore.blocksWithin`. Reads a snapshot taken at the first `next()`. Rejects with EngineError. `isCompared` is true if the
+   * page will be compared with another replica's.
+   */
   readonly blocks: (
     partitions: readonly PartitionId[],
     range: RecordRange,
     expected: number,
+    isCompared: boolean,
   ) => AsyncIterable<readonly StoredBlock[]>;
   /** See `UnfinishedEntries.beforePage`. */
   readonly awaitJournal: (request: PagesRequest) => Promise<boolean> | undefined;
@@ -231,7 +235,8 @@ export class PartitionPages {
     // Fault injection point. This is safe because the scan continues after the last record.
     const recordsMax = env.rarePath('scan-page-of-one') ? 1 : Math.min(pageRecordsMax, request.recordsMax);
     // Read one extra record to detect whether there are more.
-    const walk = blocks(partitions, range, Math.min(recordsMax, readMax.records) + 1)[Symbol.asyncIterator]();
+    const expected = Math.min(recordsMax, readMax.records) + 1;
+    const walk = blocks(partitions, range, expected, request.content === 'digests')[Symbol.asyncIterator]();
     // The first `next()` takes the snapshot. The hashes must match it, so nothing may run between these two lines.
     let next = walk.next();
     const hashes = this.#hashes(request);

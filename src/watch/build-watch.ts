@@ -9,10 +9,11 @@ import { digest64 } from '../env/xxhash.ts';
 import type { Service } from '../grpc-server/service.ts';
 import type { LinearizableParts } from '../linearizable/build-linearizable.ts';
 import type { ClusterState, Membership } from '../membership/build-membership.ts';
-import type { AntiEntropyParts, LocalRepair } from '../repair/build-repair.ts';
+import type { AntiEntropyParts, LocalRepair, Tracking } from '../repair/build-repair.ts';
 import type { RecordAccess, ReplicaParts } from '../replica/build-replica.ts';
 import type { ScanParts } from '../scan/build-scan.ts';
 import { StreamTokens } from '../scan/core/stream-tokens.ts';
+import { occupiedBlocks } from '../scan/occupied-blocks.ts';
 import { OwnPages, PeerPages } from '../scan/page-calls.ts';
 import { watchService } from './api/watch-service.ts';
 import { readFromLeader, unlessFailed } from './api/watched-reads.ts';
@@ -85,6 +86,7 @@ export function buildChangeFeed(
 export function buildWatches(
   node: Watched &
     LocalRepair &
+    Tracking &
     Membership &
     CoordinatorFeature &
     AntiEntropyParts &
@@ -115,7 +117,7 @@ export function buildWatches(
   });
   const shares = new FollowedShares(self, shared.layout);
   const shown = showRecords(layout, node.records);
-  const { records } = store;
+  const records = occupiedBlocks(store.records, node.trees);
   const directories = new KeyDirectories({
     env,
     records,

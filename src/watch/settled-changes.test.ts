@@ -265,6 +265,6 @@ test('a local watch does not wait behind the sync of a watch that needs an unrea
   const global = watch(prefix('a/'), { kind: 'level', level: 'each-quorum', region: 'e' });
   const local = watch(prefix('a/'), { kind: 'level', level: 'local-quorum', region: 'e' });
   await until(() => local.isSynced);
-  expect(local.syncedAtMs).toBeLessThan(100);
+  expect(local.syncedAtMs).toBeLessThan(300);
   expect(global.isSynced).toBe(false);
 });

@@ -208,9 +208,8 @@ export const brokenStorage: readonly BrokenVersion[] = [
       },
       {
         file: records,
-        was: 'const value = this.#engine.get(engineKey);',
-        becomes:
-          'let value;\n    try {\n      value = this.#engine.get(engineKey);\n    } catch {\n      return absent;\n    }',
+        was: 'this.readFailures.failed();\n      throw error;',
+        becomes: 'return absent;',
       },
     ],
   },
