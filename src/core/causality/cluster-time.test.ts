@@ -74,6 +74,12 @@ test('a node that has reached no peer since it started uses its own clock', () =
   expect(node.reading).toEqual([hourMs, false]);
 });
 
+test('a single node keeps serving while its cluster grows', () => {
+  const node = new Node(0, 0);
+  node.follow([0, 1]);
+  expect(node.reading).toEqual([0, false]);
+});
+
 test('a node keeps the time of the majority while it is cut off, even if its clock goes back', () => {
   const node = new Node(hourMs, 2);
   node.hear([0, 0]);

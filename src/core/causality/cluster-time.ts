@@ -41,7 +41,9 @@ export class ClusterTime {
   readonly #clocks: Clocks;
   readonly #toleranceMicros: number;
   readonly #votes = new Map<string, Vote>();
-  #voters: Voters | undefined;
+  #voters: Voters = { machines: new Set(), isAnyUp: () => false };
+  /** True if this process has run in a cluster of one or two machines, which must keep serving while it grows. */
+  #wasSmall = false;
   #tally: Tally | undefined;
   #wallMicros = Number.NaN;
   #nowMicros = 0;
@@ -61,14 +63,15 @@ export class ClusterTime {
 
   /** Must be called whenever the members change. With fewer than two other machines, no majority can overrule this node's clock. */
   follow(voters: Voters): void {
-    this.#voters = voters.machines.size < 2 ? undefined : voters;
+    this.#voters = voters;
+    this.#wasSmall ||= voters.machines.size < 2;
     for (const machine of this.#votes.keys()) if (!voters.machines.has(machine)) this.#votes.delete(machine);
     this.#invalidate();
   }
 
   /** The shards of a machine share one clock, so they have one vote. */
   heard(machine: string, sample: ClockSample): void {
-    if (this.#voters?.machines.has(machine) !== true) return;
+    if (!this.#voters.machines.has(machine)) return;
     this.#votes.set(machine, narrowed(this.#votes.get(machine), sample, this.#clocks.monotonicMs()));
     this.#invalidate();
   }
@@ -80,10 +83,10 @@ export class ClusterTime {
 
   #compute(wallMicros: number): void {
     this.#wallMicros = wallMicros;
-    if (this.#voters === undefined || this.#votes.size === 0) {
+    if (this.#voters.machines.size < 2 || this.#votes.size === 0) {
       this.#nowMicros = wallMicros;
       // A node that has been alone since it started trusts its clock, so that it can still serve the weak levels.
-      this.isInDoubt = this.#voters?.isAnyUp() === true;
+      this.isInDoubt = !this.#wasSmall && this.#voters.isAnyUp();
       return;
     }
     this.#tally ??= tallyOf([...this.#votes.values()]);

@@ -4,8 +4,8 @@
 
 import { expect, test } from 'vitest';
 import { WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
-import { at, collect, ifAbsent, ttl } from './harness/requests.ts';
-import { locks } from './harness/settings.ts';
+import { at, collect, ifAbsent, keyOf, ttl } from './harness/requests.ts';
+import { locks, noAntiEntropy } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
 const hourMicros = 3_600_000_000;
@@ -114,4 +114,18 @@ test('exception: a machine whose clocks stood still is behind until its next hea
   expect(await cluster.get('n3', 'k', at('one'))).toEqual(['v']);
   await cluster.heal();
   expect(await cluster.get('n3', 'k', at('one'))).toEqual([]);
+});
+
+test('exception: a read that overlaps a touch at the moment of expiry misses a value that lives on', async () => {
+  cluster = await SimulatedCluster.start({ settings: noAntiEntropy });
+  await cluster.put('n1', 'k', 'v', { ...ttl(1), ...at('all') });
+  const held = cluster.hold(
+    ({ call, from, to }) => (from === 'n1' && call.$case === 'merge') || to === 'n1',
+  );
+  const touched = cluster.node('n1').keyValue.touch({ key: keyOf('k'), ...ttl(600) });
+  await cluster.advance(1_100);
+  expect(await cluster.get('n2', 'k')).toEqual([]);
+  held.release();
+  expect((await touched).applied).toBe(true);
+  expect(await cluster.get('n2', 'k')).toEqual(['v']);
 });
