@@ -8,7 +8,7 @@ import { root } from './command.ts';
 /** An entry that ends with a slash covers a folder. */
 const readers: Readonly<Record<string, readonly string[]>> = {
   'provides a clock': ['env/', 'dev/', 'core/causality/cluster-time.ts'],
-  'compares the clocks of nodes': ['membership/liveness/', 'node/node-time.ts', 'node/node-alarms.ts'],
+  'compares the clocks of nodes': ['membership/liveness/', 'node/node-time.ts'],
   'orders writes, transactions or processes': [
     'core/causality/clocks.ts',
     'storage/watermark-writer.ts',

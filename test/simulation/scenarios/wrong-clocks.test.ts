@@ -119,9 +119,7 @@ test('exception: a machine whose clocks stood still is behind until its next hea
 test('exception: a read that overlaps a touch at the moment of expiry misses a value that lives on', async () => {
   cluster = await SimulatedCluster.start({ settings: noAntiEntropy });
   await cluster.put('n1', 'k', 'v', { ...ttl(1), ...at('all') });
-  const held = cluster.hold(
-    ({ call, from, to }) => (from === 'n1' && call.$case === 'merge') || to === 'n1',
-  );
+  const held = cluster.hold(({ call, from, to }) => (from === 'n1' && call.$case === 'merge') || to === 'n1');
   const touched = cluster.node('n1').keyValue.touch({ key: keyOf('k'), ...ttl(600) });
   await cluster.advance(1_100);
   expect(await cluster.get('n2', 'k')).toEqual([]);
