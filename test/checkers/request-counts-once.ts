@@ -1,7 +1,7 @@
 /**
  * Checks that a write retried with the same request ID is applied once (docs/develop/retries.md). No response may contain two
  * versions of one request (docs/internals/causality.md, "Request ids"). A record may hold several, because the next write with a
- * context supersedes them all.
+ * context supersedes them all. Only a request that was sent more than once may be reported as replayed.
  *
  * Not checked: touches, unless there is a disk observer, because they carry another write's value.
  */
@@ -13,6 +13,14 @@ import { type KnownVersions, knownVersions } from './known-versions.ts';
 export function requestCountsOnce(key: KeyHistory): readonly Violation[] {
   const violations: Violation[] = [];
   const known = knownVersions(key);
+  for (const write of known.doneWrites) {
+    const others = (known.attemptsOf.get(write.write) ?? []).filter(
+      ({ invokedMs }) => invokedMs <= write.returnedMs,
+    );
+    if (!write.outcome.replayed || others.length > 1) continue;
+    const message = `${attemptText(write)} was sent once, but its response says that it was replayed`;
+    violations.push(violationOf('request-counts-once', key, [write], write.returnedMs, message));
+  }
   for (const read of known.doneReads) {
     for (const [write, attempted] of requestsShownTwice(known, read.outcome.versions)) {
       const attempts = known.attemptsOf.get(write) ?? [];

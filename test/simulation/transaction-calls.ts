@@ -110,6 +110,12 @@ export class TransactionCalls {
     }
     const { applied, failedCheck, revision, revisions = [revision] } = result.response;
     const outcome = applied === false ? (failedCheck ?? 'lease-ended') : 'applied';
+    const isReplayed = (result.response.replayed ?? result.response.report?.replayed) === true;
+    if (isReplayed && write.sends === 1)
+      this.problems.push(`request ${write.id} was sent once, but replayed`);
+    const isCommitted = write.kind === 'transaction' && outcome === 'applied' && !isReplayed;
+    if (isCommitted && revisions.length !== Object.keys(write.transaction.writes).length)
+      this.problems.push(`request ${write.id} was committed without its revisions`);
     write.first ??= { outcome, atMs: this.#time.nowMs };
     if (outcome !== write.first.outcome)
       this.problems.push(`request ${write.id} returned ${write.first.outcome} and then ${outcome}`);
@@ -227,6 +233,8 @@ interface WriteResponse {
   readonly failedCheck?: number | undefined;
   readonly revision?: number | undefined;
   readonly revisions?: readonly (number | undefined)[];
+  readonly replayed?: boolean;
+  readonly report?: { readonly replayed: boolean } | undefined;
 }
 
 /** Most transactions have a generated ID. Every other retry of those comes from a caller that has taken the ID from an error. */

@@ -53,6 +53,27 @@ export interface Decided {
 export const journaledBytesMax = 4_096;
 const entryKeysMax = 256;
 
+/**
+ * Gives each transaction its own write time within the current millisecond, so that its records can be recognized later
+ * (`own-receipt.ts`). The times descend, because a touch may lower a record's time, and must not reach that of an earlier transaction.
+ */
+export class WriteTimes {
+  #nowMicros = 0;
+  #offset = 0;
+
+  next(nowMicros: number): number {
+    if (nowMicros !== this.#nowMicros) this.#offset = 1_000;
+    this.#nowMicros = nowMicros;
+    if (this.#offset > 0) this.#offset--;
+    return nowMicros + this.#offset;
+  }
+}
+
+/** Returns false for a time that several transactions may share, as all those of an entry do in release 0.7.0. */
+export function hasOwnWriteTime(writtenAt: number): boolean {
+  return writtenAt % 1_000 !== 0;
+}
+
 export class StagedEntry<Used extends Led> {
   readonly #keys = new Map<LedKey, { readonly used: Used; state: LinearizableRecord; receipts: number }>();
 

@@ -7,7 +7,7 @@ import { readRequest } from '../../linearizable/core/key-request.ts';
 import type { LedKey } from '../../linearizable/core/leadership.ts';
 import type { KeyLocks } from '../../linearizable/key-locks.ts';
 import type { Lane } from '../../linearizable/lanes.ts';
-import { type Decided, isPlain, type Proposal, StagedEntry } from '../core/staged-entry.ts';
+import { type Decided, isPlain, type Proposal, StagedEntry, WriteTimes } from '../core/staged-entry.ts';
 import type { Transaction } from '../transaction.ts';
 import type { EntryWriter, EntryWriterDependencies, UsedKey } from './entry-writer.ts';
 
@@ -50,6 +50,7 @@ const anyWrite = { ...readRequest, change: () => undefined };
 export class EntryQueue {
   readonly #deps: EntryQueueDependencies;
   readonly #lane: Lane;
+  readonly #times = new WriteTimes();
   #waiting: Waiting[] = [];
   /** The keys that are held only so that their running requests can end. */
   #reserved = new Map<LedKey, UsedKey>();
@@ -83,7 +84,9 @@ export class EntryQueue {
       const gathered = entries.get(waiting.bucket) ?? { entry: new StagedEntry<UsedKey>(), members: [] };
       let result: ReturnType<StagedEntry<UsedKey>['add']> | Obstacle;
       try {
-        result = this.#obstacleOf(waiting, wanted, nowMs) ?? gathered.entry.add(waiting, nowMicros);
+        result =
+          this.#obstacleOf(waiting, wanted, nowMs) ??
+          gathered.entry.add(waiting, this.#times.next(nowMicros));
       } catch (error) {
         waiting.reject(error);
         return false;

@@ -40,6 +40,8 @@ export interface JournaledCommitsDependencies
 }
 
 type Led = Pick<Transaction, 'bucket' | 'keys' | 'deadlineMs' | 'gate'>;
+/** Receives the revisions that a transaction has in an entry whose result is unknown. */
+type OnProposed = (stamps: readonly number[]) => void;
 
 /** The values of `JournalCommitResult.kind`, which must not change. */
 const wireKinds = ['unknown', 'decided', 'declined', 'contended', 'overloaded'] as const;
@@ -62,7 +64,10 @@ export class JournaledCommits {
   }
 
   /** Returns `undefined` if the transaction can't use the journal. Rejects with OperationError only if nothing was proposed. */
-  commit(transaction: Transaction): Promise<Exclude<JournalResult, 'overloaded'>> | undefined {
+  commit(
+    transaction: Transaction,
+    onProposed: OnProposed,
+  ): Promise<Exclude<JournalResult, 'overloaded'>> | undefined {
     const { owners, leaders, version } = this.#deps;
     const { mark, requestBytes } = transaction;
     if (mark === undefined || mark.isRetry || requestBytes > journaledBytesMax) return undefined;
@@ -76,13 +81,17 @@ export class JournaledCommits {
     if (!storesEntries(groups)) return undefined;
     const lane = leaders.lanes.of(groups);
     if (keys.some((key) => leaders.lanes.of(owners.groupsOf(key)) !== lane)) return undefined;
-    return endAfter(transaction.span?.child('commit in journal'), this.#send(transaction, keys, mark));
+    return endAfter(
+      transaction.span?.child('commit in journal'),
+      this.#send(transaction, keys, mark, onProposed),
+    );
   }
 
   async #send(
     transaction: Transaction,
     keys: readonly AskedKey[],
     mark: ReceiptMark,
+    onProposed: OnProposed,
   ): Promise<Exclude<JournalResult, 'overloaded'>> {
     const { steps, keyCoordinator, metrics } = this.#deps;
     const { bucket, deadlineMs, charge } = transaction;
@@ -93,9 +102,9 @@ export class JournaledCommits {
       this.#announced.add(bucket);
     }
     const led = await keyCoordinator.askOnce(keys[0] as AskedKey, deadlineMs, {
-      serve: (replaces) => this.#lead(transaction, keys, mark, replaces),
+      serve: (replaces) => this.#lead(transaction, keys, mark, replaces, onProposed),
       encode: () => encodeCommit(transaction),
-      decode: decodeResult,
+      decode: (bytes) => decodeResult(bytes, onProposed),
     });
     if (led === 'overloaded') {
       const problem = 'too many transactions are waiting for the same keys';
@@ -127,7 +136,17 @@ export class JournaledCommits {
       obstacle: () => (isLate(this.#deps.clock, commit) ? ({ kind: 'late' } as const) : undefined),
     };
     const transaction = { bucket, keys, deadlineMs, gate };
-    return encodeResult(await this.#lead(transaction, this.#placesOf(transaction), commit.mark, replaces));
+    let proposed: readonly number[] = [];
+    const result = await this.#lead(
+      transaction,
+      this.#placesOf(transaction),
+      commit.mark,
+      replaces,
+      (stamps) => {
+        proposed = stamps;
+      },
+    );
+    return encodeResult(result, proposed);
   }
 
   #placesOf({ bucket, keys }: Led): readonly AskedKey[] {
@@ -141,6 +160,7 @@ export class JournaledCommits {
     keys: readonly AskedKey[],
     mark: ReceiptMark,
     replaces: number,
+    onProposed: OnProposed,
   ): Promise<JournalResult> {
     const { leaders, writer, prefetcher, disks, layout } = this.#deps;
     const { deadlineMs } = transaction;
@@ -174,7 +194,7 @@ export class JournaledCommits {
           .map(({ partition, lead, key }) => partition.execute(lead, key, latestState, deadlineMs));
         if ((await Promise.all(reads)).includes(undefined)) return 'declined';
       }
-      const result = await this.#enqueue(lane, transaction, used, mark, noHistories);
+      const result = await this.#enqueue(lane, transaction, used, mark, noHistories, onProposed);
       if (result !== 'unprepared') return result;
       const { partition, lead, key, led } = used[0] as UsedKey;
       const others = await partition.execute(
@@ -183,7 +203,7 @@ export class JournaledCommits {
         () => prepareReceipt(lead, led, mark, leaders.historyOf(key)),
         deadlineMs,
       );
-      const again = others && (await this.#enqueue(lane, transaction, used, mark, others));
+      const again = others && (await this.#enqueue(lane, transaction, used, mark, others, onProposed));
       return again === undefined || again === 'unprepared' ? 'declined' : again;
     } catch (error) {
       // Nothing was proposed, and two-phase commit reports the disk's failure.
@@ -200,6 +220,7 @@ export class JournaledCommits {
     used: readonly UsedKey[],
     mark: ReceiptMark,
     others: readonly ShownHistory[],
+    onProposed: OnProposed,
   ): Promise<JournalResult | 'unprepared'> {
     const { env, leaders } = this.#deps;
     const nowMs = env.clock.monotonicMs();
@@ -218,6 +239,7 @@ export class JournaledCommits {
         decided: undefined,
         resolve: (result) => {
           this.#deadlines.delete(waiting);
+          if (result === 'unknown' && waiting.decided !== undefined) onProposed(waiting.decided.stamps);
           resolve(result);
         },
         reject,
@@ -253,9 +275,9 @@ function encodeCommit({ keys, mark, startByMicros }: Transaction): Uint8Array {
   }).finish();
 }
 
-function encodeResult(result: JournalResult): Uint8Array {
+function encodeResult(result: JournalResult, proposed: readonly number[]): Uint8Array {
   const { kind, outcome, stamps, valueBytes } =
-    typeof result === 'object' ? result : { kind: result, outcome: 0, stamps: [], valueBytes: 0 };
+    typeof result === 'object' ? result : { kind: result, outcome: 0, stamps: proposed, valueBytes: 0 };
   return JournalCommitResult.encode({
     kind: wireKinds.indexOf(kind),
     outcome,
@@ -264,8 +286,9 @@ function encodeResult(result: JournalResult): Uint8Array {
   }).finish();
 }
 
-function decodeResult(bytes: Uint8Array): JournalResult {
+function decodeResult(bytes: Uint8Array, onProposed: OnProposed): JournalResult {
   const result = JournalCommitResult.decode(bytes);
   const kind = wireKinds[result.kind] ?? 'unknown';
+  if (kind === 'unknown' && result.stamps.length > 0) onProposed(result.stamps);
   return kind === 'decided' ? { ...result, kind } : kind;
 }

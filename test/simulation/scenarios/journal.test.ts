@@ -9,6 +9,7 @@ import type { JournalWrite } from '../../../src/core/linearizable/journal-entry.
 import { AskOwner_Step } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { KeyStep } from '../../../src/gen/kindred/peer/v1/transaction.ts';
 import { GetWriteOutcomeResponse_Outcome } from '../../../src/gen/kindred/v1/kv.ts';
+import { WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
 import type { HeldEntry } from '../../../src/storage/stores/journal-store.ts';
 import { exportedValues } from '../../support/exported-values.ts';
 import {
@@ -342,6 +343,70 @@ test('a retry learns its outcome although a slow follower has missed many entrie
   await cluster.kill(leader.id);
   expect(await third.keyValue.transact(again)).toMatchObject({ applied: true, replayed: false });
 });
+
+const revisionsOf = async ({ keyValue }: SimulatedNode) =>
+  (await keyValue.transactGet({ keys: [key('a'), key('b')] })).results.map(({ revision }) => revision);
+
+/** Sends first attempts through a follower, and kills the leader when only the followers have their entry. */
+async function loseResponses(...requests: readonly object[]) {
+  await second.keyValue.transact({ ...both, ...withGeneratedId(9) });
+  await finished();
+  const entry = hold(STEP_JOURNAL);
+  const responses = Promise.allSettled(requests.map((request) => second.keyValue.transact(request)));
+  await cluster.until(entry.hasCaught);
+  entry.release();
+  leader.process.suspend();
+  await cluster.advance(20);
+  await cluster.kill(leader.id);
+  return await responses;
+}
+
+test('a first transaction returns its revisions although its leader dies before it responds', async () => {
+  await start();
+  const [response] = await loseResponses(first);
+  const revisions = await revisionsOf(third);
+  expect(response).toMatchObject({ value: { applied: true, replayed: false, revisions } });
+  expect(await read(third)).toEqual(['2', '2']);
+});
+
+test('a first transaction whose revisions were overwritten and lost with its leader has an unknown outcome', async () => {
+  await start();
+  const overwrite = { mutations: [add('b', 1)], ...withGeneratedId(2) };
+  expect(await loseResponses(first, overwrite)).toMatchObject([
+    { reason: { detail: { writeOutcome: WriteOutcome.WRITE_OUTCOME_UNKNOWN } } },
+    { value: { applied: true, replayed: false, revisions: (await revisionsOf(third)).slice(1) } },
+  ]);
+  expect(await third.keyValue.transact(again)).toMatchObject({ applied: true, replayed: true });
+});
+
+test.for(['leader', 'follower'])(
+  'a first transaction through a %s returns the revisions of an unconfirmed entry',
+  async (via) => {
+    await start();
+    const { keyValue } = via === 'leader' ? leader : second;
+    await keyValue.transact({ ...both, ...withGeneratedId(9) });
+    await finished();
+    // The followers store the entry, but don't confirm it.
+    for (const { acceptor } of [second, third].map(({ server }) => server.parts)) {
+      const respond = acceptor.response.bind(acceptor);
+      const spy = vi.spyOn(acceptor, 'response').mockImplementation((...call) => {
+        const response = respond(...call);
+        if (!call.some((part) => JSON.stringify(part)?.includes('"journal"'))) return response;
+        spy.mockRestore();
+        return { outcome: { kind: 'busy' }, stored: undefined };
+      });
+    }
+    const [earlier, later] = await Promise.all(
+      [1, 2].map((id) => keyValue.transact({ ...both, ...withGeneratedId(id) })),
+    );
+    expect(later).toMatchObject({ replayed: false, revisions: await revisionsOf(third) });
+    expect(earlier).toMatchObject({
+      replayed: false,
+      revisions: later?.revisions.map((revision) => expect.toSatisfy((own) => own < revision)),
+    });
+    expect(journaledBy(via === 'leader' ? leader : second)).toBe(1);
+  },
+);
 
 test('a first attempt that arrives after its retry, or twice, counts once', slow, async () => {
   await start();

@@ -150,7 +150,10 @@ export interface KeyStepResult {
   value?:
     | Uint8Array
     | undefined;
-  /** When the value was written, in microseconds since the Unix epoch. It is set only if the value was requested. */
+  /**
+   * When the value was written, in microseconds since the Unix epoch. It is set only for a lock, or if the value
+   * was requested.
+   */
   writtenAt: number;
   /** When the value expires, in microseconds since the Unix epoch. */
   expiresAt?:
@@ -185,7 +188,11 @@ export interface KeyStepResult {
   /** After a read with `asks_if_blocked`, true if the attempt is waiting for an older transaction. The other fields are then unset. */
   isBlocked: boolean;
   /** Set if a lock with a mark wasn't taken. It is the request's earlier outcome, or another value from key-receipt.ts. */
-  receipt?: number | undefined;
+  receipt?:
+    | number
+    | undefined;
+  /** The version number of the write that stored that receipt, if the key's record still lists it. */
+  receiptStamp?: number | undefined;
 }
 
 /** Identifies a transaction in the request list of its first key. */
@@ -226,7 +233,7 @@ export interface JournalCommitResult {
   kind: number;
   /** See CommitAttempt.outcome. */
   outcome: number;
-  /** The version number of each key. */
+  /** The version number of each key. If the outcome is unknown, they are those that were proposed, if any. */
   stamps: number[];
   /** The total size of the keys' earlier values. */
   valueBytes: number;
@@ -1233,6 +1240,7 @@ function createBaseKeyStepResult(): KeyStepResult {
     isRunning: false,
     isBlocked: false,
     receipt: undefined,
+    receiptStamp: undefined,
   };
 }
 
@@ -1288,6 +1296,9 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
     }
     if (message.receipt !== undefined) {
       writer.uint32(136).uint32(message.receipt);
+    }
+    if (message.receiptStamp !== undefined) {
+      write_uint64(writer.uint32(144), message.receiptStamp);
     }
     return writer;
   },
@@ -1441,6 +1452,14 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
             message.receipt = reader.uint32();
             continue;
           }
+          case 18: {
+            if (tag !== 144) {
+              break;
+            }
+
+            message.receiptStamp = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1520,6 +1539,11 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
         ? globalThis.Boolean(object.is_blocked)
         : false,
       receipt: isSet(object.receipt) ? globalThis.Number(object.receipt) : undefined,
+      receiptStamp: isSet(object.receiptStamp)
+        ? globalThis.Number(object.receiptStamp)
+        : isSet(object.receipt_stamp)
+        ? globalThis.Number(object.receipt_stamp)
+        : undefined,
     };
   },
 
@@ -1576,6 +1600,9 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
     if (message.receipt !== undefined) {
       obj.receipt = Math.round(message.receipt);
     }
+    if (message.receiptStamp !== undefined) {
+      obj.receiptStamp = Math.round(message.receiptStamp);
+    }
     return obj;
   },
 
@@ -1603,6 +1630,7 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
     message.isRunning = object.isRunning ?? false;
     message.isBlocked = object.isBlocked ?? false;
     message.receipt = object.receipt ?? undefined;
+    message.receiptStamp = object.receiptStamp ?? undefined;
     return message;
   },
 };
