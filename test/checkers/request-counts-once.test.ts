@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { HandMadeHistory, seen } from './hand-made-history.ts';
+import { done, HandMadeHistory, seen } from './hand-made-history.ts';
 import { requestCountsOnce } from './request-counts-once.ts';
 
 function violations(history: HandMadeHistory): readonly string[] {
@@ -20,6 +20,15 @@ function retried(): HandMadeHistory {
 test('accepts one version of a request', () => {
   expect(
     violations(retried().read(10, 11, 'a1 b1', duplicates.slice(0, 1)).rest('a1 b1', duplicates.slice(0, 1))),
+  ).toEqual([]);
+});
+
+test('reports a replayed response only if the request was sent once', () => {
+  const replayed = { ...id, outcome: done('a1', seen('a1'), { replayed: true }) };
+  const once = new HandMadeHistory().put('v1', 0, 5, 'a1', replayed);
+  expect(violations(once)).toEqual([expect.stringContaining('was sent once')]);
+  expect(
+    violations(new HandMadeHistory().put('v1', 0, 5, undefined, id).put('v1', 6, 9, 'a1', replayed)),
   ).toEqual([]);
 });
 

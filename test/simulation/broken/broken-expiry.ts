@@ -37,6 +37,19 @@ export const brokenExpiry: readonly BrokenVersion[] = [
     ],
   },
   {
+    name: 'outranked-put-succeeds',
+    bug: 'A last-write-wins put is acknowledged although the replicas have kept an earlier put that has a later timestamp.',
+    repeats: 'Release 0.7.0',
+    profile: 'user-clocks',
+    patches: [
+      {
+        file: 'src/coordinator/core/write-core.ts',
+        was: 'if (isOutranked) this.#outrankedBits |= bit;',
+        becomes: '',
+      },
+    ],
+  },
+  {
     name: 'leader-trusts-own-age',
     bug: 'A leader ignores the ages that other replicas report, so a TTL starts over on a new member.',
     repeats: 'Release 0.6.0',

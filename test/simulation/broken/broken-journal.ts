@@ -29,6 +29,19 @@ function planted(
 }
 
 export const brokenJournal: readonly BrokenVersion[] = [
+  {
+    name: 'first-call-replayed',
+    bug: 'A first transaction that falls back from the journal takes its own receipt for that of an earlier call.',
+    repeats: 'Release 0.7.0',
+    profile: 'transactions',
+    patches: [
+      {
+        file: 'src/transaction/journal/own-receipt.ts',
+        was: 'if (locks === undefined) return',
+        becomes: 'return',
+      },
+    ],
+  },
   planted('reader-ignores-entry', rules, 'round === 0 ? stamp > stored', 'round === 0 ? false'),
   planted('leader-ignores-entry', rules, 'roundOf(stamp) < round', 'false'),
   planted('keep-term', writer, 'else used.partition.abandon(used.lead);', ''),
