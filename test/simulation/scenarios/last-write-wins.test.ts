@@ -1,6 +1,6 @@
 /** Of two writes that don't overlap, the later one wins, even if its coordinator has missed the earlier one and a clock is wrong. */
 
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { Origin } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
 import type { PeerCall } from './harness/peer-traffic.ts';
@@ -71,6 +71,17 @@ test('an ordinary put takes one round trip, also after a restart', async () => {
   await cluster.restart('n1');
   for (const via of cluster.ids)
     expect(await callsDuring(cluster, via, () => cluster.put(via, key, via))).toBe(2);
+});
+
+test('while the hybrid clock is ahead, a put reads first only if a member runs an earlier release', async () => {
+  const cluster = await start();
+  const { clock, version } = cluster.node('n1').server.parts;
+  clock.observe(clock.now + 5_000_000);
+  const calls = () => callsDuring(cluster, 'n1', () => cluster.put('n1', key, 'v'));
+  expect(await calls()).toBe(2);
+  const has = version.has.bind(version);
+  vi.spyOn(version, 'has').mockImplementation((feature) => feature !== 'outrankedReports' && has(feature));
+  expect(await calls()).toBe(3);
 });
 
 test.for([
@@ -156,6 +167,18 @@ describe('after a put with a timestamp in the future, which n3 has missed', () =
     await expect(cluster.put('n3', key, 'second', withId())).rejects.toMatchObject(unknownOutcome);
     reads.release();
     expect((await cluster.put('n2', key, 'second', withId(true))).report?.replayed).toBe(true);
+    expect(await cluster.get('n2', key)).toEqual(['first']);
+  });
+
+  test('timestamps decide if the replica that responds first has lost its disk', async () => {
+    const cluster = await start();
+    await putInFuture(cluster);
+    await cluster.wipe('n1');
+    const copies = cluster.hold(({ from, to }) => from === 'n2' || to === 'n2');
+    cluster.node('n1').start();
+    await cluster.advance(3_000);
+    await cluster.put('n3', key, 'second');
+    copies.release();
     expect(await cluster.get('n2', key)).toEqual(['first']);
   });
 

@@ -1,12 +1,11 @@
 import { expect, test } from 'vitest';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
-test('the later of two last-write-wins puts wins while a restart has the hybrid clocks ahead', async () => {
+test('the later of two last-write-wins puts wins right after a restart', async () => {
   const cluster = await SimulatedCluster.start({
     buckets: [{ name: 'lww', conflict_policy: 'last-write-wins' }],
   });
   await cluster.restart('n1');
-  // The clocks nearly pause, and either of them may be the later one.
   for (const [first, lagging] of [
     ['n1', 'n3'],
     ['n3', 'n1'],
