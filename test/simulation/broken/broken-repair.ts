@@ -156,7 +156,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
       {
         file: 'src/repair/build-repair.ts',
         was: 'const runningMs = (): number => identity.running.now();',
-        becomes: 'const runningMs = (): number => env.clock.wallMicros() / 1_000;',
+        becomes: 'const runningMs = (): number => node.env.clock.wallMicros() / 1_000;',
       },
       {
         file: 'src/repair/build-repair.ts',
@@ -169,7 +169,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
     name: 'expiry-by-the-hybrid-clock',
     bug: 'garbage collection compares expiration times with the hybrid clock, which stays ahead after the wall clock is corrected',
     repeats: 'earlier releases of Kindred',
-    profile: 'clock-steps',
+    caughtBy: 'test/simulation/scenarios/wrong-clocks.test.ts',
     patches: [
       {
         file: 'src/repair/build-repair.ts',

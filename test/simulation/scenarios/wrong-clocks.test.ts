@@ -5,7 +5,7 @@
 import { expect, test } from 'vitest';
 import { WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
 import { at, collect, ifAbsent, keyOf, ttl } from './harness/requests.ts';
-import { locks, noAntiEntropy } from './harness/settings.ts';
+import { locks, noAntiEntropy, shortGrace } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
 const hourMicros = 3_600_000_000;
@@ -125,5 +125,15 @@ test('exception: a read that overlaps a touch at the moment of expiry misses a v
   expect(await cluster.get('n2', 'k')).toEqual([]);
   held.release();
   expect((await touched).applied).toBe(true);
+  expect(await cluster.get('n2', 'k')).toEqual(['v']);
+});
+
+test('a value lasts for its TTL although the timestamps have stayed ahead', async () => {
+  cluster = await SimulatedCluster.start({ settings: shortGrace });
+  await jump(hourMicros, ...cluster.ids);
+  await cluster.put('n1', 'early', 'v');
+  await jump(-hourMicros, ...cluster.ids);
+  await cluster.put('n1', 'k', 'v', ttl(600));
+  await cluster.advance(45_000);
   expect(await cluster.get('n2', 'k')).toEqual(['v']);
 });
