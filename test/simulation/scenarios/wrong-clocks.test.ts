@@ -103,7 +103,7 @@ test('exception: a node that has been alone since it started uses its own clock'
   expect(await cluster.get('n1', 'k', at('one'))).toEqual([]);
 });
 
-test('exception: a machine whose clocks stood still is behind until its next heartbeat', async () => {
+test('exception: a machine whose clocks were paused is behind until its next heartbeat', async () => {
   cluster = await SimulatedCluster.start();
   await cluster.put('n1', 'k', 'v', { ...ttl(30), ...at('all') });
   await cluster.cut('n3');
