@@ -76,6 +76,8 @@ export type Failure =
       readonly alive: number;
       /** Set if the counts refer to the replicas in one region. */
       readonly region?: string | undefined;
+      /** True if a stream has ended or was rejected, because it needs a quorum at every level. */
+      readonly isStream?: boolean;
       /** An explanation of the cause and how to fix it. It replaces the advice to retry or to use a weaker level. */
       readonly advice?: string | undefined;
       /** True if the request would also fail in another region, whatever its level. */

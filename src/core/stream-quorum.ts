@@ -13,7 +13,7 @@ import {
   type ResponseGroup,
   type Strength,
 } from './consistency-level.ts';
-import { type Failure, notEnoughReplicas, requireLevel } from './failure.ts';
+import { type Failure, requireLevel } from './failure.ts';
 import type { NodeId, PartitionId } from './identity.ts';
 
 /** A peer counts as lost once it has been unreachable for this long, so that a brief interruption moves no streams. */
@@ -46,8 +46,7 @@ export interface LostQuorum {
 
 type IsReached = (node: NodeId) => boolean;
 
-const advice =
-  'This node has lost contact with the other replicas, so the stream could miss changes. Resume it on another node, or retry when enough nodes are up';
+const advice = 'The stream could miss changes. Resume it on another node, or retry when enough nodes are up';
 
 /** Returns `undefined` if every replica set has a quorum. A joint phase adds the new replica sets to `owners`. */
 export function lostQuorumOfKeys(
@@ -90,5 +89,7 @@ export function isStranded(
 }
 
 function failureOf(lacking: ResponseGroup, isReached: IsReached): Failure {
-  return notEnoughReplicas(lacking, countIn(lacking, isReached), advice).failure;
+  const { responses: required, region } = lacking;
+  const alive = countIn(lacking, isReached);
+  return { kind: 'not-enough-replicas', required, alive, region, advice, isStream: true };
 }

@@ -79,7 +79,9 @@ const statuses: {
     notApplied(
       status.UNAVAILABLE,
       ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS,
-      `not enough replicas: the consistency level requires ${replicas(failure.required)}${inRegion(failure)}, but the key has ${failure.alive} available${failure.region === undefined ? '' : ' there'}; the request was not executed. ` +
+      (failure.isStream === true
+        ? `not enough replicas: this node reaches only ${failure.alive} of the ${replicas(failure.required)}${inRegion(failure)} that a quorum needs. `
+        : `not enough replicas: the consistency level requires ${replicas(failure.required)}${inRegion(failure)}, but the key has ${failure.alive} available${failure.region === undefined ? '' : ' there'}; the request was not executed. `) +
         (failure.advice ??
           (failure.alive === 0 ? 'Retry when a replica is available' : 'Retry later, or use a weaker level')),
     ),

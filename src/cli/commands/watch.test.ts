@@ -147,6 +147,20 @@ test.each([
   expect(await run(['watch', '--count', '2'])).toMatchObject({ code: 1, out: '"a": "1"\n' });
 });
 
+test('watch reports an outage once, and prints the command that resumes it if it fails', async () => {
+  const reason = ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS;
+  node.responses.watch = (_, context) => {
+    const { length } = node.asked.watches;
+    if (length > 3) failureOf(Code.INTERNAL, 'permanent', { reason })(context);
+    if (length > 1) failureOf(Code.UNAVAILABLE, 'no quorum', { reason })(context);
+    return [{ resumeToken: bytes('t') }];
+  };
+  const { code, err } = await run(['watch', '--prefix', 'x/']);
+  expect(code).toBe(1);
+  expect(err.match(/interrupted.*no quorum/g)).toHaveLength(1);
+  expect(err).toMatch(/To resume: kindred watch --prefix x\/ .*--resume dA/);
+});
+
 test('watch accepts a key or a prefix, and reports when no node is reachable', async () => {
   expect((await run(['watch', 'a', '--prefix', 'b'])).err).toContain('cannot be used together');
   expect((await run(['watch', 'a', '-e', '127.0.0.1:1'])).code).toBe(1);

@@ -13,7 +13,7 @@ import {
   READ_LEVEL_NAMES,
   rangeOf,
 } from '../../toolkit/client/request-options.ts';
-import { resumedStream } from '../../toolkit/client/resumed-stream.ts';
+import { interruptedMsMax, resumedStream } from '../../toolkit/client/resumed-stream.ts';
 import { parseBase64, previewBytes, toBase64Url } from '../../toolkit/output/bytes-text.ts';
 import {
   bodyPreview,
@@ -45,7 +45,7 @@ export function addWatchCommand(program: Command, context: CommandContext): void
       .description('stream the changes to a key, a prefix or a whole bucket')
       .addHelpText(
         'after',
-        '\nThe watch runs until it reaches --count or you press Ctrl-C. You can continue it with --resume.',
+        '\nThe watch runs until it reaches --count or you press Ctrl-C. You can continue it with --resume.\nIf no node can serve it, it retries for a minute.',
       )
       .option('--prefix <prefix>', 'watch the keys that start with this prefix')
       .option('--include-current', 'print the current values before the changes')
@@ -67,7 +67,7 @@ export function addWatchCommand(program: Command, context: CommandContext): void
 }
 
 async function watch(run: CommandRun<WatchFlags>, keyArgument: string | undefined): Promise<void> {
-  const { client, flags, terminal } = run;
+  const { client, flags } = run;
   const request = WatchRequest.create({
     target: targetOf(keyArgument, flags),
     resumeToken: parseBase64(flags.resume ?? '', '--resume'),
@@ -76,17 +76,36 @@ async function watch(run: CommandRun<WatchFlags>, keyArgument: string | undefine
     consistency: flags.level === undefined ? undefined : levelOf(flags.level, READ_LEVEL_NAMES, '--level'),
   });
   const stop = run.catchInterrupt();
-  stop.addEventListener('abort', () => {
+  const givenToken = request.resumeToken;
+  const noteResume = (): void => {
     if (request.resumeToken.length > 0)
       run.note(`\nTo resume: ${resumeCommand(keyArgument, flags, request.resumeToken)}`);
-  });
+  };
+  stop.addEventListener('abort', noteResume);
   const messages = resumedStream(client, {
     stop,
     kind: 'watch',
     open: (endpoint, stop) =>
       client.stream(endpoint, WatchServiceDefinition, 'watch', [request], { stop, silentMsMax }),
+    onWait: ({ message }) =>
+      run.note(`the watch is interrupted, and retries for up to ${interruptedMsMax / 1000} s: ${message}`),
   });
-  let left = flags.count ?? Number.POSITIVE_INFINITY;
+  try {
+    await printMessages(run, request, messages, stop);
+  } catch (error) {
+    if (request.resumeToken !== givenToken && !stop.aborted && error instanceof CallFailure) noteResume();
+    throw error;
+  }
+}
+
+/** Keeps the request's resume token up to date. */
+async function printMessages(
+  run: CommandRun<WatchFlags>,
+  request: WatchRequest,
+  messages: AsyncIterable<WatchResponse>,
+  stop: AbortSignal,
+): Promise<void> {
+  let left = run.flags.count ?? Number.POSITIVE_INFINITY;
   for await (const whole of messages) {
     if (request.reportExpiry && !whole.reportExpiry) throw expiryUnsupported();
     const changes = whole.changes.slice(0, left);
@@ -98,7 +117,7 @@ async function watch(run: CommandRun<WatchFlags>, keyArgument: string | undefine
         : { ...whole, changes, synced: false, completeUntil: undefined, resumeToken: request.resumeToken };
     printMessage(run, message);
     request.resumeToken = message.resumeToken;
-    await terminal.outTaken?.();
+    await run.terminal.outTaken?.();
     if (left === 0 || stop.aborted) return;
   }
 }

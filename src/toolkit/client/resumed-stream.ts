@@ -6,7 +6,7 @@ import type { ClusterClient } from './client.ts';
 import { CallFailure } from './failure.ts';
 
 /** How long to keep trying to resume an interrupted stream before giving up. */
-const interruptedMsMax = 60_000;
+export const interruptedMsMax = 60_000;
 /** The minimum wait after every endpoint has been tried, so that retries don't add load to a struggling cluster. */
 const retryMsMin = 500;
 
@@ -24,6 +24,8 @@ interface ResumeOptions<Message> {
   readonly toleratesStalls?: boolean;
   /** A watch stays with a silent node for longer than other streams do. Default: `stream`. */
   readonly kind?: 'stream' | 'watch';
+  /** Called once per interruption, when every endpoint has failed and the stream starts to wait. */
+  onWait?(failure: CallFailure): void;
 }
 
 /**
@@ -40,13 +42,16 @@ export async function* resumedStream<Message>(
     mayWait = true,
     toleratesStalls = false,
     kind = 'stream',
+    onWait,
   }: ResumeOptions<Message>,
 ): AsyncGenerator<Message, void, undefined> {
   let mayRetry = waitsForFirst;
+  let isWaiting = false;
 
   /** Returns the most useful failure, or undefined if every node ended its call normally. */
   async function* round(): AsyncGenerator<Message, CallFailure | undefined, undefined> {
     let last: CallFailure | undefined;
+    let isServed = false;
     for (const endpoint of client.candidates()) {
       if (stop.aborted) break;
       const abandon = new AbortController();
@@ -58,6 +63,7 @@ export async function* resumedStream<Message>(
       try {
         for await (const message of open(endpoint, flight ? AbortSignal.any([stop, abandon.signal]) : stop)) {
           mayRetry = true;
+          isServed = true;
           mayAbandon = !toleratesStalls;
           yield message;
         }
@@ -68,6 +74,8 @@ export async function* resumedStream<Message>(
         client.monitor?.end(flight);
       }
     }
+    if (last !== undefined && mayRetry && !isServed && !isWaiting && !stop.aborted) onWait?.(last);
+    isWaiting = !isServed;
     return last;
   }
 

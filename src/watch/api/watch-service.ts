@@ -75,7 +75,11 @@ export function watchService(dependencies: WatchServiceDependencies, options: Wa
           const problem = `this node has reached its limit of ${grouped(options.watchesMax)} watches; use another node, or raise memory.budget_bytes`;
           throw new OperationError({ kind: 'overloaded', retryAfterMs: 1_000, problem });
         }
-        streamGuard.add(call, { bucket: bucket.name, partition: onlyPartitionOf(keys, layout), level });
+        // The current values follow a sync with a quorum, whatever the level.
+        const mustList = includeCurrent && (resume?.isSynced !== true || reportExpiry === true);
+        const partition = onlyPartitionOf(keys, layout);
+        const needed = mustList && strength.kind === 'level' ? strength.level : level;
+        streamGuard.add(call, { bucket: bucket.name, partition, level: needed });
         open.count++;
         const watched = {
           bucket,

@@ -110,6 +110,11 @@ test('the last node serves a watch at ONE for a few seconds at a time', async ()
   await second.reports({ k: 'v' });
   expect(second.hasGap).toBe(false);
   expect(await endsAfterMs(cluster, second)).toBeGreaterThan(4_000);
+
+  // The current values need a quorum, so the node must not promise them.
+  const listing = new OpenWatch(cluster.node('n1'), { ...request, includeCurrent: true });
+  await expect(listing.readUntil(() => false)).rejects.toThrow('reaches only 1 of the 2 replicas');
+  expect(listing.messages).toEqual([]);
 });
 
 test('a node that is cut off ends a topology stream, but always reports the topology first', async () => {
