@@ -55,6 +55,7 @@ test.each(['read', 'inspect'])('an export ends when the %s permission is revoked
   let isWithdrawn = false;
   const rights = {
     isAuthenticated: true,
+    isCounted: true,
     objection: () => undefined,
     rejection: (wanted: string) =>
       isWithdrawn && wanted === verb
