@@ -1,6 +1,7 @@
 /**
  * While nothing fails, a write's record crosses into each other region once. So no record may cross twice, and no more records may
- * cross than there were writes. The runs that this checker applies to have no retries, which would send a record again.
+ * cross than there were writes. The runs that this checker applies to have no retries, which would send a record again. A
+ * last-write-wins write that a replica has reported as outranked may replicate a second time (ADR 4).
  *
  * Not counted: repairs, and a request that a region without copies forwards.
  */
@@ -8,28 +9,39 @@
 import { violationOf } from './attempt-text.ts';
 import type { KeyHistory, Violation } from './history.ts';
 
-/** A record that a node sent to another region to replicate a write. */
-export interface WanCopy {
+export interface SentRecord {
   readonly bucket: string;
   readonly key: string;
-  readonly toRegion: string;
   /** In hexadecimal. */
   readonly record: string;
+}
+
+/** A record that a node sent to another region to replicate a write. */
+export interface WanCopy extends SentRecord {
+  readonly toRegion: string;
   readonly atMs: number;
 }
 
 const name = 'one-wan-copy';
 
-export function oneWanCopy(key: KeyHistory, copies: readonly WanCopy[]): readonly Violation[] {
+export function oneWanCopy(
+  key: KeyHistory,
+  copies: readonly WanCopy[],
+  outranked: readonly SentRecord[] = [],
+): readonly Violation[] {
   const writes = key.attempts.filter(
     ({ kind, outcome }) => kind === 'write' && outcome.kind !== 'not-applied',
   );
-  const own = copies.filter((copy) => copy.bucket === key.bucket && copy.key === key.key);
+  const isOwn = (sent: SentRecord): boolean => sent.bucket === key.bucket && sent.key === key.key;
+  const own = copies.filter(isOwn);
+  const secondRounds = new Set(outranked.filter(isOwn).map(({ record }) => record)).size;
   return [...Map.groupBy(own, ({ toRegion }) => toRegion)].flatMap(([region, sent]) => {
-    const again = sent.find(({ record }, at) => sent.findIndex((copy) => copy.record === record) < at);
+    const again = sent.filter(({ record }, at) => sent.findIndex((copy) => copy.record === record) < at)[
+      secondRounds
+    ];
     if (again !== undefined)
       return [violationOf(name, key, [], again.atMs, `the same record was sent to ${region} twice`)];
-    if (sent.length <= writes.length) return [];
+    if (sent.length <= writes.length + secondRounds) return [];
     const message = `${sent.length} records were sent to ${region} for ${writes.length} writes`;
     return [violationOf(name, key, [], (sent.at(-1) as WanCopy).atMs, message)];
   });

@@ -56,7 +56,7 @@ export class RegionMonitors {
   end({ keys }: RunHistory): readonly Violation[] {
     const { plan, cluster, recorder } = this.#deps;
     if (plan.regions === undefined || cluster.regions === undefined) return [];
-    const { wanCopies, violations } = cluster.regions;
+    const { wanCopies, outranked, violations } = cluster.regions;
     // A round trip to another region takes twice as long.
     const local = {
       deadlineMs: plan.regions.delayMs,
@@ -66,7 +66,7 @@ export class RegionMonitors {
     return [
       ...violations,
       ...this.#violations,
-      ...keys.flatMap((key) => oneWanCopy(key, wanCopies)),
+      ...keys.flatMap((key) => oneWanCopy(key, wanCopies, outranked)),
       ...(plan.regions.isLocallyCalm === true ? keys.flatMap((key) => localStaysLocal(key, local)) : []),
     ];
   }

@@ -14,7 +14,7 @@ import {
   type ReplicaCall,
 } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import type { Violation } from '../../checkers/history.ts';
-import type { WanCopy } from '../../checkers/one-wan-copy.ts';
+import type { SentRecord, WanCopy } from '../../checkers/one-wan-copy.ts';
 import { residency } from '../../checkers/residency.ts';
 import { toHex } from '../../support/hex.ts';
 import { textOfKey } from '../../workload/key-text.ts';
@@ -37,6 +37,8 @@ export class RegionObserver {
   readonly violations: Violation[] = [];
   /** Empty unless the plan counts them. */
   readonly wanCopies: WanCopy[] = [];
+  /** The records that a replica has reported as outranked. Empty unless the plan counts copies. */
+  readonly outranked: SentRecord[] = [];
   readonly #deps: RegionObserverDependencies;
   readonly #plan: Pick<RegionsPlan, 'ofNodes' | 'countsWanCopies'>;
 
@@ -56,7 +58,7 @@ export class RegionObserver {
     return {
       listen: (address, accept) =>
         network.listen(address, (channel, stream) =>
-          accept(channel, carriesCalls(channel) ? this.#fenced(node, stream) : stream),
+          accept(channel, carriesCalls(channel) ? this.#fenced(node, this.#ranked(stream)) : stream),
         ),
       dial: (address, channel) => {
         const stream = network.dial(address, channel);
@@ -78,6 +80,28 @@ export class RegionObserver {
         atMs: this.#deps.nowMs(),
       });
     }
+  }
+
+  #ranked(stream: FrameStream): FrameStream {
+    if (this.#plan.countsWanCopies !== true) return stream;
+    const records = new Map<number, SentRecord>();
+    const received = (frame: Uint8Array): void => {
+      for (const { id, call } of ExchangeRequest.decode(frame).calls) {
+        const written = writtenRecordOf(call);
+        if (written !== undefined) records.set(id, { ...nameOf(written.key), record: toHex(written.record) });
+      }
+    };
+    const sent = (frame: Uint8Array): void => {
+      for (const { id, reply } of ExchangeResponse.decode(frame).replies) {
+        const record = records.get(id);
+        records.delete(id);
+        const isOutranked =
+          (reply?.$case === 'merged' && reply.value.outranked === true) ||
+          (reply?.$case === 'relayed' && reply.value.replicas.some(({ outranked }) => outranked));
+        if (record !== undefined && isOutranked) this.outranked.push(record);
+      }
+    };
+    return tapped(stream, sent, received);
   }
 
   #fenced(node: string, stream: FrameStream): FrameStream {
