@@ -14,7 +14,7 @@ const unpaidMax = 4;
 /** The limit on the concurrent disk reads of all callers. */
 const readsMax = 16;
 /** A page below this size costs no more than a batch of gets, so it isn't throttled either. */
-const small: ReadAmount = { records: 128, bytes: 64 * 1024 };
+export const smallPage: ReadAmount = { records: 128, bytes: 64 * 1024 };
 
 export class CallerQueues {
   readonly #throttle: Throttle;
@@ -38,7 +38,8 @@ export class CallerQueues {
         const result = await this.#reads.run(read);
         resolve(result);
         const { records, bytes } = result.read;
-        if (records >= small.records || bytes >= small.bytes) await this.#throttle.take(records, bytes);
+        if (records >= smallPage.records || bytes >= smallPage.bytes)
+          await this.#throttle.take(records, bytes);
       };
       void queue.unpaid
         .run(readAndPay)

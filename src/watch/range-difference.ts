@@ -10,6 +10,7 @@ import type { PartitionId } from '../core/identity.ts';
 import { type RecordRange, rangeAfter } from '../core/layout/key-range.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { isReliable } from '../core/partition-state.ts';
+import { smallPage } from '../scan/caller-queues.ts';
 import { joinPages } from '../scan/core/joined-pages.ts';
 import {
   type FailedPage,
@@ -39,25 +40,27 @@ export interface DifferingKeys {
 
 type PagePair = readonly [own: PartitionPage, theirs: PartitionPage];
 
-const pageOptions = {
+/** The first page is too small to be throttled, and has its own queue. A small range therefore waits for no scan and no large range. */
+const firstPage: Omit<PagesRequest, 'ownerClass' | 'partitions' | 'range'> = {
   content: 'digests',
   withDeleted: true,
-  recordsMax: pageRecordsMax,
-  // Watches have their own queue, so that they don't wait behind a client's scan.
+  recordsMax: smallPage.records - 1,
   caller: 'watches',
-} as const;
+};
 /** After a full page, the next request names at least this many partitions. */
 const partitionsMin = 16;
 /** With this many partitions, the roots are first compared in groups. That spares replicas that are equal a page per partition. */
 const groupedMin = 16;
 
-/** Yields the differing keys, page by page. A failure ends the comparison. Rejects with EngineError. */
+/** Yields the differing keys, page by page. `caller` names the queue for later pages. A failure ends it. Rejects with EngineError. */
 export async function* differingKeys(
   own: ReadPages,
   peer: ReadPages,
   { ownerClass, partitions: all, range }: ComparedRange,
+  caller: string,
 ): AsyncGenerator<DifferingKeys | FailedPage> {
   let isPeerReliable = true;
+  let pageOptions = firstPage;
   const readPairs = async (
     partitions: readonly PartitionId[],
     within: RecordRange | undefined,
@@ -103,6 +106,7 @@ export async function* differingKeys(
       ? readPairs(partitions.slice(next, next + width), range)
       : readPairs(partitions.slice(next, next + 1), rangeAfter(range, after)));
     if ('kind' in pairs) return yield pairs;
+    pageOptions = { ...firstPage, recordsMax: pageRecordsMax, caller };
     if (after === undefined) width = Math.max(partitionsMin, 2 * pairs.length);
     const keys: Uint8Array[] = [];
     let compared = 0;

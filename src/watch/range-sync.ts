@@ -163,7 +163,9 @@ async function syncWithPeer(
   let hasLeftKeys = false;
   let hasScans = true;
   let cost = 0;
-  for await (const found of differingKeys(pagesOf(self), retried(pagesOf(node)), compared)) {
+  // A shared sync reads only a few pages, so it must not queue behind ranges of any size.
+  const caller = ranges.length > 1 ? 'shared watches' : 'large watches';
+  for await (const found of differingKeys(pagesOf(self), retried(pagesOf(node)), compared, caller)) {
     if (found.kind === 'failed') {
       if (found.isUnsupported !== true) return 'failed';
       hasScans = false;

@@ -9,6 +9,7 @@ import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { recordKeyOf } from '../core/layout/record-key.ts';
 import { sleep } from '../env/async.ts';
 import type { ExchangeOutcome } from '../repair/anti-entropy/exchange-run.ts';
+import { CallerQueues } from '../scan/caller-queues.ts';
 import type { PagesRequest, PagesResponse, PartitionPage } from '../scan/partition-pages.ts';
 import { ChangeLog } from './core/change-log.ts';
 import type { WatchedKeys } from './core/watched-keys.ts';
@@ -41,6 +42,7 @@ function replicas(names = 'n1 n2 n3') {
     unrepairable: '',
     hasScans: true,
     hasTrees: true,
+    isThrottled: false,
   };
   const seen = { flushed: [] as string[], listed: 0, calls: 0, warnings: 0, exchanges: 0 };
   const layout = {
@@ -77,6 +79,16 @@ function replicas(names = 'n1 n2 n3') {
     }
     return { kind: 'pages', pages };
   };
+  const queues = new CallerQueues(partial({ take: (records: number) => sleep(env.timers, records) }));
+  /** Reads through a replica's queues, at a thousand records per second for each page. */
+  const readThrottled = async (node: string, request: PagesRequest): Promise<PagesResponse> => {
+    const { response } = await queues.run(`${node} ${request.caller}`, async () => {
+      const response = await read(node, request);
+      const records = response.kind === 'pages' ? response.pages.flatMap((page) => page.records).length : 0;
+      return { response, read: { records, bytes: 0 } };
+    });
+    return response;
+  };
   const settled = new SettledChanges({
     env,
     self,
@@ -86,7 +98,8 @@ function replicas(names = 'n1 n2 n3') {
     isUp: () => true,
     penaltyMs: () => 0,
     processOf: process,
-    pagesOf: (node) => (request) => read(node, request),
+    pagesOf: (node) => (request) =>
+      (state.isThrottled && request.range !== undefined ? readThrottled : read)(node, request),
     flush: async () => undefined,
     repair: async (node, _, keys) => {
       await sleep(env.timers, 10 + (keys?.length ?? 0));
@@ -163,6 +176,21 @@ test('small watches do not wait for a large range that starts with them, or that
   // The sync outlasted a call, and the next call joined it.
   expect(large.calls).toBe(2);
   expect(large.syncedAtMs).toBeLessThan(8_000);
+});
+
+test.each([1, 2])('%i small watches do not queue behind the throttled pages of large ones', async (count) => {
+  const { state, watch, until, untilMs, write } = replicas();
+  Object.assign(state, { hasTrees: false, isThrottled: true });
+  for (const node of ['n1', 'n2', 'n3'])
+    write(node, [...named('large/', 2_200), ...named('s0/', 100), ...named('s1/', 100)]);
+  for (const [at, start] of named('large/0', 20).entries()) {
+    watch({ kind: 'range', range: { from: keyOf(start), to: keyOf('m') } });
+    await untilMs(20 + 110 * at);
+  }
+  await untilMs(2_500);
+  const small = named('s', count).map((name) => watch(prefix(name)));
+  await until(() => small.every(({ isSynced }) => isSynced));
+  expect(small[0]?.syncedAtMs).toBeLessThan(3_000);
 });
 
 test('a sync that began before a watch does not count for it', async () => {

@@ -60,6 +60,14 @@ test('neither a brief interruption nor the loss of a minority ends a watch', asy
   await watch.reports({ k: 'v' });
 });
 
+test.each(['cut off', 'alone'])('a node that starts %s ends its watches', async (how) => {
+  const cluster = await SimulatedCluster.start();
+  await cluster.kill(...(how === 'alone' ? cluster.ids : ['n3']));
+  if (how === 'cut off') cluster.separate(['n3'], ['n1', 'n2']);
+  await cluster.restart('n3');
+  expect(await endsAfterMs(cluster, new OpenWatch(cluster.node('n3'), all))).toBeLessThan(7_000);
+});
+
 test('watches end over about a second', async () => {
   const cluster = await SimulatedCluster.start();
   for (const key of names(40)) await OpenWatch.synced(cluster.node('n3'), keyWatch(key));
