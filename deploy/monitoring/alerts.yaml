@@ -244,7 +244,7 @@ groups:
           summary: "The clocks of {{ $labels.instance }} and {{ $labels.peer }} are {{ $value | humanizeDuration }} apart."
           description: >-
             Find the node that differs from all others, and correct its clock with NTP. If the clock is ahead, adjust it gradually. Until
-            then, the wrong write can win in last-write-wins buckets.
+            then, the wrong write can win in last-write-wins buckets, if writes overlap or use a level below QUORUM.
 
       - alert: KindredMayFoundSecondCluster
         expr: max by (job, subject) (kindred_warning{kind="may-found-cluster"})

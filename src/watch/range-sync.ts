@@ -14,7 +14,7 @@ import { isInRange, type RecordRange } from '../core/layout/key-range.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { isReliable, type PartitionStates } from '../core/partition-state.ts';
 import { isSameProcess, type StoreProcess } from '../core/store-process.ts';
-import { within } from '../env/async.ts';
+import { type Semaphore, within } from '../env/async.ts';
 import type { ExchangeOutcome } from '../repair/anti-entropy/exchange-run.ts';
 import { holdersNeeded } from './core/followed-replicas.ts';
 import { peersToSync, unsettledGroups } from './core/synced-peers.ts';
@@ -49,6 +49,8 @@ export interface SyncedRanges {
   readonly mayLeaveKeys: boolean;
   /** Returns true once the result is no longer wanted. */
   readonly isOver: () => boolean;
+  /** Limits the concurrent repairs of all large ranges, which would otherwise fill the links that small ones need. */
+  readonly largeRepairs: Semaphore;
 }
 
 /**
@@ -154,7 +156,7 @@ async function syncWithPeer(
   { self, log, processOf, pagesOf, repair }: RangeSyncDependencies,
   node: NodeId,
   compared: ComparedRange,
-  { ranges, mayLeaveKeys, isOver }: SyncedRanges,
+  { ranges, mayLeaveKeys, isOver, largeRepairs }: SyncedRanges,
 ): Promise<{ readonly isReliable: boolean } | SyncFailure> {
   const { ownerClass } = compared;
   const process = processOf(node);
@@ -177,7 +179,9 @@ async function syncWithPeer(
     if (ranges.length > 1 && cost > sharedKeysMax) return 'costly';
     if (isOver()) return 'failed';
     if (keys.length === 0) continue;
-    const repaired = await repair(node, ownerClass, keys);
+    const run = async (): Promise<ExchangeOutcome> =>
+      isOver() ? { kind: 'stopped' } : await repair(node, ownerClass, keys);
+    const repaired = await (cost > sharedKeysMax ? largeRepairs.run(run) : run());
     if (repaired.kind === 'failed' && repaired.why === 'no-space' && ranges.length > 1) return 'costly';
     if (repaired.kind !== 'equal' && repaired.kind !== 'looked') return 'failed';
     hasLeftKeys ||= repaired.kind === 'looked';

@@ -44,7 +44,7 @@ function replicas(names = 'n1 n2 n3') {
     hasTrees: true,
     isThrottled: false,
   };
-  const seen = { flushed: [] as string[], listed: 0, calls: 0, warnings: 0, exchanges: 0 };
+  const seen = { flushed: [] as string[], listed: 0, calls: 0, warnings: 0, repairs: 0, exchanges: 0 };
   const layout = {
     get version() {
       return state.version;
@@ -102,7 +102,9 @@ function replicas(names = 'n1 n2 n3') {
       (state.isThrottled && request.range !== undefined ? readThrottled : read)(node, request),
     flush: async () => undefined,
     repair: async (node, _, keys) => {
+      seen.repairs++;
       await sleep(env.timers, 10 + (keys?.length ?? 0));
+      seen.repairs--;
       if (keys === undefined) seen.exchanges++;
       if (keys?.length === 0) seen.flushed.push(node);
       const repaired = (keys ?? []).map(nameOf).filter((name) => name !== state.unrepairable);
@@ -121,9 +123,9 @@ function replicas(names = 'n1 n2 n3') {
   const watch = (keys: WatchedKeys, strength?: Strength) => {
     const position = log.append(partitionId(0), new Uint8Array(0));
     const query = { keys, share: shares.of(keys, [self]) as FollowedShare, log: 1, position };
-    const result = { syncedAtMs: Number.POSITIVE_INFINITY, isSynced: false, calls: 0 };
+    const result = { syncedAtMs: Number.POSITIVE_INFINITY, isSynced: false, calls: 0, isCanceled: false };
     void (async () => {
-      for (; !result.isSynced && state.hasLog; result.calls++)
+      for (; !result.isSynced && !result.isCanceled && state.hasLog; result.calls++)
         result.isSynced = await settled.settle(query, env.clock.monotonicMs() + 5_000, strength);
       result.syncedAtMs = env.clock.monotonicMs();
     })();
@@ -191,6 +193,20 @@ test.each([1, 2])('%i small watches do not queue behind the throttled pages of l
   const small = named('s', count).map((name) => watch(prefix(name)));
   await until(() => small.every(({ isSynced }) => isSynced));
   expect(small[0]?.syncedAtMs).toBeLessThan(3_000);
+});
+
+test('only a few large ranges repair at once, and they stop soon after their watches are canceled', async () => {
+  const { seen, watch, untilMs, write } = replicas('n1 n2 n3');
+  write('n2', named('a/', 9_000));
+  write('n3', named('a/', 9_000));
+  for (const end of named('b', 8)) {
+    const range = { from: keyOf('a/'), to: keyOf(end) };
+    watch({ kind: 'range', range }).isCanceled = true;
+  }
+  await untilMs(3_000);
+  expect(seen.repairs).toBe(4);
+  await untilMs(8_000);
+  expect(seen.repairs).toBe(0);
 });
 
 test('a sync that began before a watch does not count for it', async () => {

@@ -14,7 +14,7 @@ import type { Strength } from '../core/consistency-level.ts';
 import type { RecordRange } from '../core/layout/key-range.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
-import { sleep, within, yieldToEventLoop } from '../env/async.ts';
+import { Semaphore, sleep, within, yieldToEventLoop } from '../env/async.ts';
 import { nameOf } from '../env/key-name.ts';
 import type { ChangeFeed, ChangesQuery } from './change-feed.ts';
 import { rangeOf } from './core/watched-keys.ts';
@@ -60,7 +60,10 @@ const gatherMs = 100;
 const gatheredMax = 256;
 /** A watch needs this many event-loop iterations to get from its queue to its sync. */
 const ticksPerStart = 3;
-/** How long an attempt keeps running, and its result is kept, while no watch is waiting for it. */
+/** How long an attempt keeps running while no watch is waiting for it. A later attempt needn't repeat its repairs. */
+const abandonedMs = 1_000;
+const largeRepairsMax = 4;
+/** How long a result is kept for a watch that will ask again. */
 const keepMs = 30_000;
 /** How long to wait for an unrepairable key. A corrupt record is usually restored from other replicas within this time. */
 const repairMs = 10_000;
@@ -70,6 +73,7 @@ export class SettledChanges {
   /** The latest attempt for each range. */
   readonly #attempts = new RenewedMap<string, Attempt>();
   readonly #lines = new RenewedMap<string, Line>();
+  readonly #largeRepairs = new Semaphore(largeRepairsMax);
 
   constructor(dependencies: SettledChangesDependencies) {
     this.#deps = dependencies;
@@ -157,11 +161,17 @@ export class SettledChanges {
     const [first] = attempts as [Attempt];
     const isOver = (): boolean =>
       !this.#isCurrent(line) ||
-      attempts.every(({ awaitedUntilMs }) => clock.monotonicMs() > awaitedUntilMs + keepMs);
+      attempts.every(({ awaitedUntilMs }) => clock.monotonicMs() > awaitedUntilMs + abandonedMs);
     const waitedMs = clock.monotonicMs() - (first.unrepairableSinceMs ?? Number.POSITIVE_INFINITY);
     const mayLeaveKeys = attempts.length === 1 && !first.isKey && waitedMs >= repairMs;
     try {
-      const request = { ranges: attempts, strength: line.strength, mayLeaveKeys, isOver };
+      const request = {
+        ranges: attempts,
+        strength: line.strength,
+        mayLeaveKeys,
+        isOver,
+        largeRepairs: this.#largeRepairs,
+      };
       const outcome = isOver() ? 'failed' : await syncRanges(this.#deps, request);
       if (attempts.length > 1 && (outcome === 'costly' || outcome === 'unrepairable')) {
         const half = attempts.length >> 1;

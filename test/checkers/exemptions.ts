@@ -22,7 +22,7 @@ export const exemptions = {
   'wrong-clock': {
     link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
     sentence:
-      "Nodes' clocks decide when values expire, and which of two nearly simultaneous writes a last-write-wins bucket keeps.",
+      'Clocks decide between overlapping last-write-wins writes. A wrong clock affects expiry only if no majority overrules it.',
   },
   'put-in-0.6.0': {
     link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
