@@ -4,7 +4,7 @@
  */
 
 import type { ClientIntent } from '../core/causality/write-intent.ts';
-import { OperationError, unmetLevel } from '../core/failure.ts';
+import { OperationError, type StartGate, unmetLevel } from '../core/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
 import type { CoordinatorParts } from './replica-client.ts';
@@ -38,8 +38,8 @@ export async function restamp(
   write: (operation: WriteOperation) => Promise<WriteEnd>,
 ): Promise<WriteResult> {
   try {
-    // The write has already started, so the gate no longer applies.
-    const second = await write({ ...operation, gate: undefined, outranked: first.dot });
+    const gate = operation.gate && withoutStartDeadline(operation.gate);
+    const second = await write({ ...operation, gate, outranked: first.dot });
     if (second.kind === 'written')
       return second.report.replayed ? { ...first, report: { ...second.report, replayed: false } } : second;
   } catch (error) {
@@ -48,4 +48,15 @@ export async function restamp(
   }
   // The first version is stored, so no error may claim that the write wasn't applied.
   throw unmetLevel({ outcome: 'unknown', ...shortfall, alive: first.report.acked, failures: [] });
+}
+
+/** The write has started in time. A caller that has canceled it may have written again, so the gate still checks for that. */
+function withoutStartDeadline(gate: StartGate): StartGate {
+  return {
+    obstacle() {
+      const obstacle = gate.obstacle();
+      return obstacle?.kind === 'late' ? undefined : obstacle;
+    },
+    abandon: () => false,
+  };
 }

@@ -16,11 +16,11 @@ import { decideRewind, isRewind } from '../core/causality/coordinated-rewind.ts'
 import { decide } from '../core/causality/coordinated-update.ts';
 import { withoutDeadVersions } from '../core/causality/coordinated-write.ts';
 import { isStoredAsCopied } from '../core/causality/copied-record.ts';
-import { isOutranked, isReclaimed, type VersionedRecord } from '../core/causality/record.ts';
+import { isReclaimed, type VersionedRecord } from '../core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../core/causality/record-codec.ts';
 import { growsLiveData } from '../core/causality/record-growth.ts';
 import { findAttempt, type RequestMemory, receiveRecord } from '../core/causality/request-memory.ts';
-import { decideRestamp } from '../core/causality/restamped-write.ts';
+import { decideRestamp, isOutranked } from '../core/causality/restamped-write.ts';
 import type { ClientIntent, UpdateRules, WriteDecision } from '../core/causality/write-intent.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
@@ -358,13 +358,11 @@ export class Replica {
     // Bulk copies must not evict the IDs of recent client requests.
     if (!options.isNew || !requests.isFull) requests.learn(key.recordKey, incoming, held?.record.clock);
     const base = held && (this.#deps.hidden?.mergeBase(key, held, incoming, options.isWrite) ?? held.record);
+    const ofKey = { memory: requests, recordKey: key.recordKey };
     const merged =
       held !== undefined && Buffer.compare(held.bytes, bytes) === 0
         ? held.record
-        : receiveRecord(base, incoming, key.bucket.conflictPolicy, identity, {
-            memory: requests,
-            recordKey: key.recordKey,
-          });
+        : receiveRecord(base, incoming, key.bucket.conflictPolicy, identity, ofKey);
     const changed = merged !== held?.record;
     if (changed && current.kind !== 'corrupt') this.#deps.diskGuard.checkMerge(held?.record, merged);
     // If the merged record is identical to the incoming one, reuse the incoming bytes instead of encoding it again.
@@ -381,7 +379,7 @@ export class Replica {
       merged.versions.length < incoming.versions.length && sameClock(merged.clock, incoming.clock);
     const { sync: synced } = options;
     const outcome = { kind: 'merged', changed, synced } as const;
-    if (key.bucket.conflictPolicy === 'last-write-wins' && isOutranked(incoming, merged))
+    if (key.bucket.conflictPolicy === 'last-write-wins' && isOutranked(incoming, merged, ofKey))
       return { outcome: { ...outcome, isOutranked: true }, stored };
     return { outcome: hasReplaced ? { ...outcome, withoutReplaced: next } : outcome, stored };
   }

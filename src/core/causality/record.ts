@@ -153,13 +153,6 @@ export function compareWritten(a: Version | Touch, b: Version | Touch): number {
   return a.writtenAt - b.writtenAt || compareDots(a.dot, b.dot);
 }
 
-/** Under last-write-wins, returns true if a merge has kept a later version than that of `incoming`. */
-export function isOutranked(incoming: VersionedRecord, merged: VersionedRecord): boolean {
-  const sent = incoming.versions[0];
-  const kept = merged.versions[0];
-  return sent !== undefined && kept !== undefined && compareWritten(kept, sent) > 0;
-}
-
 /**
  * Like `compareWritten`, but also orders two copies of one version. A copy from a backup has no `expirySum`.
  * The touches come first, so that a touch restores the value on a replica that had missed the touch and reclaimed the value.

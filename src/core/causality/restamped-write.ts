@@ -2,8 +2,23 @@
 
 import { covers, type Dot, sameDot, timeMicrosMax } from './clocks.ts';
 import { decideWrite } from './coordinated-write.ts';
-import { contextOf, type VersionedRecord } from './record.ts';
+import { compareWritten, contextOf, type VersionedRecord } from './record.ts';
+import type { KeyRequests } from './request-memory.ts';
 import type { WriteDecision, WriteIntent, WriteRules } from './write-intent.ts';
+
+/**
+ * Under last-write-wins, returns true if a merge has kept a later version than that of `incoming`. A write that was retried elsewhere
+ * doesn't count, because the later version may follow that retry.
+ */
+export function isOutranked(
+  { versions: [sent] }: VersionedRecord,
+  { versions: [kept] }: VersionedRecord,
+  { memory, recordKey }: KeyRequests,
+): boolean {
+  if (sent === undefined || kept === undefined || compareWritten(kept, sent) <= 0) return false;
+  const attempts = sent.requestId === undefined ? [] : memory.attemptsAt(recordKey, sent.requestId);
+  return attempts.every(({ dot }) => sameDot(dot, sent.dot));
+}
 
 /** `local` must include the records of a quorum, and `first` is the dot of the write's first version. */
 export function decideRestamp(

@@ -238,3 +238,33 @@ test('a slow put does not come back after a client has read and deleted it', asy
   expect((await put).report?.replayed).toBe(false);
   expect(await cluster.get('n3', key)).toEqual([]);
 });
+
+describe('a put whose copies are delayed', () => {
+  test('does not replace the put that followed its retry', async () => {
+    const cluster = await start();
+    const slow = cluster.hold(({ from, to }) => from === 'n1' || to === 'n1');
+    const first = cluster.put('n1', key, 'old', withId());
+    await cluster.advance(10);
+    await cluster.put('n2', key, 'old', withId(true));
+    await cluster.put('n2', key, 'new');
+    slow.release();
+    await first;
+    expect(await cluster.get('n3', key)).toEqual(['new']);
+  });
+
+  test('does not replace the put that followed its cancellation', async () => {
+    const cluster = await start();
+    const slow = cluster.hold(({ from, call }) => from === 'n1' && isWrite(call));
+    const caller = new AbortController();
+    const request = { key: keyOf(key), value: { data: Buffer.from('old') } };
+    const first = cluster.node('n1').keyValue.put(request, { signal: caller.signal });
+    const canceled = expect(first).rejects.toThrow('CANCELLED');
+    await cluster.advance(10);
+    caller.abort();
+    await canceled;
+    await cluster.put('n2', key, 'new');
+    slow.release();
+    await cluster.advance(100);
+    expect(await cluster.get('n3', key)).toEqual(['new']);
+  });
+});

@@ -44,7 +44,10 @@ class CallError extends Error {
   }
 }
 
-/** A failed call rejects with an error that has the status `code` and Kindred's `detail`. The only call option is the header `kindred-node`. */
+/**
+ * A failed call rejects with an error that has the status `code` and Kindred's `detail`. The only call options are `signal` and the header
+ * `kindred-node`.
+ */
 export function serviceClient<Definition extends Service & CompatServiceDefinition>(
   { fullName, methods }: Definition,
   process: SimulatedProcess,
@@ -80,6 +83,10 @@ export function serviceClient<Definition extends Service & CompatServiceDefiniti
         ended: receive,
       },
     );
+    options?.signal?.addEventListener('abort', () => {
+      call.cancel();
+      receive({ ...disconnected, code: status.CANCELLED, details: 'the caller has canceled the call' });
+    });
     try {
       if (requestStream) {
         for await (const message of request as AsyncIterable<unknown>) call.receive(encode(message));
