@@ -253,8 +253,8 @@ export const mutations: readonly Mutation[] = [
     patches: [
       {
         file: 'src/watch/api/watch-service.ts',
-        was: 'isCurrentWanted: includeCurrent, strength, resume }',
-        becomes: 'isCurrentWanted: includeCurrent, strength, resume: resume && undefined }',
+        was: 'resume, strength,',
+        becomes: 'resume: undefined, strength,',
       },
     ],
   },
