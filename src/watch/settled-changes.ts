@@ -57,9 +57,6 @@ const retryMs = 250;
 const attemptMsMin = 1_000;
 /** New attempts gather for the next sync while the previous one runs, but for at most this long. */
 const gatherMs = 100;
-const gatheredMax = 256;
-/** A watch needs this many event-loop iterations to get from its queue to its sync. */
-const ticksPerStart = 3;
 /** How long an attempt keeps running while no watch is waiting for it. A later attempt needn't repeat its repairs. */
 const abandonedMs = 1_000;
 const largeRepairsMax = 4;
@@ -141,12 +138,8 @@ export class SettledChanges {
   async #serve(name: string, line: Line): Promise<void> {
     const { env, feed } = this.#deps;
     this.#lines.set(name, line);
+    await yieldToEventLoop(env.timers);
     while (line.waiting.length > 0) {
-      // A sync reads the Merkle root of every partition, so wait while a storm of watches is still adding ranges.
-      for (let before = 0; before < line.waiting.length && before < gatheredMax; ) {
-        before = line.waiting.length;
-        for (let tick = 0; tick < ticksPerStart; tick++) await yieldToEventLoop(env.timers);
-      }
       const attempts = line.waiting.splice(0).sort((a, b) => compareBytes(a.range.from, b.range.from));
       const heldTo = feed.logNamed(line.log)?.end ?? 0;
       for (const attempt of attempts) attempt.heldTo = heldTo;
