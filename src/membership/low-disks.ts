@@ -1,4 +1,4 @@
-/** Tells the other members through gossip when this node's disk is short of space or fails its reads, and tracks their disks. */
+/** Tracks which members have a disk that is short of space or fails its reads. Each node reports its own disk through gossip. */
 
 import type { DiskLevel, DiskLevels } from '../core/disk-reserve.ts';
 import type { DiskGuard } from '../storage/disk-guard.ts';

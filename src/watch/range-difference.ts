@@ -52,7 +52,10 @@ const partitionsMin = 16;
 /** With this many partitions, the roots are first compared in groups. That spares replicas that are equal a page per partition. */
 const groupedMin = 16;
 
-/** Yields the differing keys, page by page. `caller` names the queue for later pages. A failure ends it. Rejects with EngineError. */
+/**
+ * Yields the differing keys, page by page, and stops after a failed page. `caller` names the queue for every page after the first.
+ * Rejects with EngineError.
+ */
 export async function* differingKeys(
   own: ReadPages,
   peer: ReadPages,

@@ -246,7 +246,7 @@ export class WatchRound implements FollowingRound, PolledWatch {
   /** Waits until the replica has synced with its peers. If `isAlone` is true, also sends the replica's changes while waiting. */
   async #settle(replica: FollowedReplica, isAlone: boolean): Promise<void> {
     const { node, log, position } = replica;
-    // Each key needs a sync of its own. Only a few run at once, so a key that can't be synced must not wait in its call.
+    // Only a few calls for single keys run at once, so a key that can't be synced must not keep its call open.
     const { isKey, strength, hub, watcher } = this.watch;
     const { region, quorum } = quorumMessage(strength);
     const details = { region, quorum, waitMs: isKey ? 0 : waitMs, onlyWatched: true };
