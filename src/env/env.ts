@@ -48,6 +48,8 @@ export interface Env {
   readonly rarePath: (path: RarePath) => boolean;
   /** Runs a full garbage collection. The simulator omits this, because its nodes share one heap. */
   readonly collectGarbage?: () => void;
+  /** Runs a full garbage collection if the process's buffers have grown by `bytesMax`. The simulator omits this too. */
+  readonly limitBufferGrowth?: (bytesMax: number) => void;
   /** Keeps V8's young generation within its limit while `burstBytes` of objects are built. The simulator omits this too. */
   readonly checkYoungGeneration?: (burstBytes: number) => void;
 }

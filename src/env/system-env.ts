@@ -1,7 +1,7 @@
 /** The real clock, timers and randomness of this machine. */
 
 import { randomInt } from 'node:crypto';
-import { collectGarbage } from './collect-garbage.ts';
+import { collectGarbage, limitBufferGrowth } from './collect-garbage.ts';
 import type { Env } from './env.ts';
 import { checkYoungGeneration } from './young-generation.ts';
 
@@ -52,6 +52,7 @@ export function systemEnv(): Env {
     },
     rarePath: never,
     collectGarbage,
+    limitBufferGrowth,
     checkYoungGeneration,
   };
 }

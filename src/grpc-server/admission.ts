@@ -95,6 +95,12 @@ export class Admission {
     if (2 * decodedBytes > this.decodedBytesMax) this.#env.collectGarbage?.();
   }
 
+  /** Makes room for an upload. While V8 marks its heap, it keeps more buffers of finished uploads than a small budget can hold. */
+  prepareToReceive(requestBytes: number): void {
+    if (requestBytes >= largeRequestBytes && this.queuedBytesMax < uncollectedBytesMax)
+      this.#env.limitBufferGrowth?.(2 * this.queuedBytesMax);
+  }
+
   /** Records a request whose buffer is dropped without being counted, so nothing limits how fast a client can send more. */
   discard(requestBytes: number): void {
     if (requestBytes >= largeRequestBytes) this.countGarbage(requestBytes);

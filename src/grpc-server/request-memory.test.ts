@@ -11,7 +11,7 @@ let events: string[];
 
 beforeEach(() => {
   env = new FakeEnv();
-  memory = new RequestMemory(env, 100, () => {});
+  memory = new RequestMemory(env, 100, { countGarbage() {}, prepareToReceive() {} });
   events = [];
 });
 
@@ -69,6 +69,27 @@ test.for([
     expect(collectGarbage).not.toHaveBeenCalled();
     while (events.length < 4_000) uploadOf('unfinished').holds(65_536);
     expect(collectGarbage).toHaveBeenCalledTimes(collections);
+  },
+);
+
+test.for([
+  { limitMib: 16, uploadMib: 5, limits: [[32 * 2 ** 20], [32 * 2 ** 20]] },
+  { limitMib: 16, uploadMib: 0.5, limits: [] },
+  { limitMib: 64, uploadMib: 5, limits: [] },
+])(
+  'with $limitMib MiB in flight, uploads of $uploadMib MiB limit the growth of buffers $limits.length times',
+  ({ limitMib, uploadMib, limits }) => {
+    const limitBufferGrowth = vi.fn();
+    const admission = new Admission(
+      { env: Object.assign(env, { limitBufferGrowth }) },
+      { requestsInFlightMax: 10, bytesInFlightMax: limitMib * 2 ** 20 },
+    );
+    memory = new RequestMemory(env, 100, admission);
+    const [first, second] = [uploadOf('first'), uploadOf('second')];
+    expect([first, second].map((upload) => upload.reserve(uploadMib * 2 ** 20))).toEqual([true, false]);
+    first.release();
+    env.advance(1);
+    expect(limitBufferGrowth.mock.calls).toEqual(limits);
   },
 );
 

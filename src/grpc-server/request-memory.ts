@@ -8,6 +8,7 @@
 
 import { RenewedMap, RenewedSet } from '../core/renewed-map.ts';
 import type { Env } from '../env/env.ts';
+import type { Admission } from './admission.ts';
 
 export interface RequestHolder {
   readonly connection: object;
@@ -37,10 +38,12 @@ const stalledChecks = 3;
 const keptChecks = 12;
 const progressBytes = 64 * 1024;
 
+type Heap = Pick<Admission, 'countGarbage' | 'prepareToReceive'>;
+
 export class RequestMemory {
   readonly #env: Pick<Env, 'timers'>;
   readonly #bytesMax: number;
-  readonly #onEvicted: (bytes: number) => void;
+  readonly #heap: Heap;
   #uncounted = 0;
   /** The least recently active holder comes first. */
   readonly #buffers = new RenewedMap<RequestHolder, number>();
@@ -53,11 +56,11 @@ export class RequestMemory {
   #isGranting = false;
   #isChecking = false;
 
-  /** `bytesMax` applies once to the buffers and once to the reservations. `onEvicted` receives the size of each evicted buffer. */
-  constructor(env: Pick<Env, 'timers'>, bytesMax: number, onEvicted: (bytes: number) => void) {
+  /** `bytesMax` applies once to the buffers and once to the reservations. */
+  constructor(env: Pick<Env, 'timers'>, bytesMax: number, heap: Heap) {
     this.#env = env;
     this.#bytesMax = bytesMax;
-    this.#onEvicted = onEvicted;
+    this.#heap = heap;
   }
 
   /** Returns true if a new call may buffer its first chunk without counting it. If so, call `endExemption` once. */
@@ -82,7 +85,7 @@ export class RequestMemory {
       if (oldest === holder) return;
       this.buffer(oldest, 0);
       oldest.evict();
-      this.#onEvicted(oldestBytes);
+      this.#heap.countGarbage(oldestBytes);
     }
   }
 
@@ -142,6 +145,7 @@ export class RequestMemory {
   }
 
   #grant(reservation: Reservation): void {
+    this.#heap.prepareToReceive(reservation.bytes);
     reservation.onGranted = undefined;
     this.#granted.add(reservation);
     this.#reservedBytes += reservation.bytes;

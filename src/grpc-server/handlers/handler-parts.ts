@@ -39,7 +39,7 @@ export function handlerParts(
     queue: new CallQueue(dependencies, options),
     rules: new CallRules(env, options),
     admission,
-    memory: new RequestMemory(env, admission.unadmittedBytesMax, (bytes) => admission.countGarbage(bytes)),
+    memory: new RequestMemory(env, admission.unadmittedBytesMax, admission),
     failures: new CallFailures(dependencies, options),
     untaken: new UnreadResponses(dependencies, options),
     access,
