@@ -17,7 +17,7 @@ test('does not report a partition as empty if it is transferred while its reques
   const turn = Promise.withResolvers<void>();
   const pages = new PartitionPages({
     awaitJournal: () => undefined,
-    storeState: { of: () => 'complete' },
+    storeState: { of: () => 'complete', worstOf: () => 'complete' },
     env: new FakeEnv(),
     clusterTime: new ClusterTime(new FakeEnv().clock),
     // The partition has been dropped before it is read.

@@ -41,7 +41,7 @@ test('the hash matches the snapshot, despite concurrent writes', async () => {
   let writes = 0;
   const pages = new PartitionPages({
     awaitJournal: () => undefined,
-    storeState: { of: () => 'complete' },
+    storeState: { of: () => 'complete', worstOf: () => 'complete' },
     env: new FakeEnv(),
     clusterTime: new ClusterTime(new FakeEnv().clock),
     async *blocks() {
@@ -65,7 +65,7 @@ test('a page reports how far it read, including tombstones, and lists corrupt re
   ];
   const pages = new PartitionPages({
     awaitJournal: () => undefined,
-    storeState: { of: () => 'complete' },
+    storeState: { of: () => 'complete', worstOf: () => 'complete' },
     env: new FakeEnv(),
     clusterTime: new ClusterTime(new FakeEnv().clock),
     async *blocks() {
@@ -89,7 +89,7 @@ test('a full response can end between two partitions or within one', async () =>
   const held = [[1, 2], [], [3, 4], [5], []];
   const pages = new PartitionPages({
     awaitJournal: () => undefined,
-    storeState: { of: () => 'complete' },
+    storeState: { of: () => 'complete', worstOf: () => 'complete' },
     env: new FakeEnv(),
     clusterTime: new ClusterTime(new FakeEnv().clock),
     async *blocks() {
@@ -153,7 +153,7 @@ test('a caller waits only for its own throttled pages, and a request whose deadl
   const grants: (() => void)[] = [];
   const pages = new PartitionPages({
     awaitJournal: () => undefined,
-    storeState: { of: () => 'complete' },
+    storeState: { of: () => 'complete', worstOf: () => 'complete' },
     env,
     clusterTime: new ClusterTime(env.clock),
     async *blocks() {
@@ -191,7 +191,10 @@ test('the hash of a group differs if any of its roots does, and is missing if an
   const read = (roots: readonly (number | undefined)[]): Promise<readonly PartitionPage[]> =>
     new PartitionPages({
       awaitJournal: () => undefined,
-      storeState: { of: (_, partition) => (partition === 1 ? 'rebuilding' : 'complete') },
+      storeState: {
+        of: () => 'complete',
+        worstOf: (_, group) => (group.includes(partitionId(1)) ? 'rebuilding' : 'complete'),
+      },
       env: new FakeEnv(),
       clusterTime: new ClusterTime(new FakeEnv().clock),
       async *blocks() {},

@@ -11,7 +11,6 @@ import { isDependentRecord } from '../core/linearizable/linearizable-record-code
 import { isStatusKey } from '../core/linearizable/status-key.ts';
 import type { TreeHash } from '../core/merkle-tree.ts';
 import {
-  isReliable,
   type PartitionState,
   type PartitionStates,
   type StatedResponse,
@@ -118,7 +117,7 @@ export interface PartitionPagesDependencies {
   /** The result is valid only until the next write. */
   readonly rootsOf: (ownerClass: OwnerClass) => RootOf;
   readonly throttle: Throttle;
-  readonly storeState: Pick<PartitionStates, 'of'>;
+  readonly storeState: Pick<PartitionStates, 'of' | 'worstOf'>;
 }
 
 /** The maximum number of records across all pages of one request. */
@@ -137,8 +136,10 @@ export function storedRoots(
 ): RootOf {
   // The trees include writes that are still queued for the disk, so the hash is unusable while any write is pending.
   const pending = new Set([...unfinished, ...replica.pendingPartitions()]);
-  const tree = trees.ownerClasses.indexOf(ownerClass);
-  return (partition) => (pending.has(partition) ? undefined : trees.treesOf(partition)?.[tree]?.hash);
+  const rootOf = trees.rootsOf(ownerClass);
+  return pending.size === 0
+    ? rootOf
+    : (partition) => (pending.has(partition) ? undefined : rootOf(partition));
 }
 
 /** The request waited too long in the queue, or for a journal entry. */
@@ -212,18 +213,18 @@ export class PartitionPages {
     const groups: PartitionPage[] = [];
     for (let from = 0; from < partitions.length; from += size) {
       const group = partitions.slice(from, from + size);
-      const isWhole = group.every((partition, at) => {
-        const root = rootOf(partition);
-        if (root === undefined) return false;
+      let at = 0;
+      for (; at < group.length; at++) {
+        const root = rootOf(group[at] as PartitionId);
+        if (root === undefined) break;
         roots.setUint32(8 * at, root.high);
         roots.setUint32(8 * at + 4, root.low);
-        return true;
-      });
-      const hash = isWhole
-        ? `/${digestName64(new Uint8Array(roots.buffer, 0, 8 * group.length))}`
-        : undefined;
-      const states = group.map((partition) => storeState.of(ownerClass, partition));
-      const state = states.find((each) => !isReliable(each)) ?? (states[0] as PartitionState);
+      }
+      const hash =
+        at === group.length
+          ? `/${digestName64(new Uint8Array(roots.buffer, 0, 8 * group.length))}`
+          : undefined;
+      const state = storeState.worstOf(ownerClass, group);
       groups.push(withState({ records: [], through: undefined, hash }, state));
     }
     return groups;

@@ -8,7 +8,7 @@ import type { NodeContext } from '../../context/node-context.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { inBoth } from '../../core/layout/partition-lists.ts';
-import { PartitionTree, type PartitionTrees, TreeTable } from '../../core/merkle-tree.ts';
+import { PartitionTree, type PartitionTrees, type TreeHash, TreeTable } from '../../core/merkle-tree.ts';
 import type { CountedBucket, StoredTrees } from '../../storage/stores/tree-store.ts';
 import { BucketTrees } from './bucket-trees.ts';
 import { type PartitionCounts, RecordCounts } from './record-counts.ts';
@@ -110,6 +110,16 @@ export class HeldPartitions {
         const held = this.#byId[partition];
         return held !== undefined && !held.built;
       },
+    };
+  }
+
+  /** Returns a lookup of the roots that are complete and not being rebuilt. It is valid until the cluster map changes. */
+  rootsOf(ownerClass: OwnerClass): (partition: PartitionId) => TreeHash | undefined {
+    const tree = this.#buckets.ofClass(ownerClass);
+    const table = tree === undefined ? undefined : this.table(tree);
+    return (partition) => {
+      const held = this.#byId[partition];
+      return held?.built === true && held.rebuild === undefined ? table?.hash(held.slot) : undefined;
     };
   }
 

@@ -354,9 +354,11 @@ export class ReplicaTrees implements BackgroundService {
     return this.#deps.layout.classes.get(bucketNameOf(recordKey)) === ownerClass;
   }
 
-  /**
-   * Returns a partition's trees, one per owner class, or `undefined` if they are incomplete or being rebuilt.
-   */
+  rootsOf(ownerClass: OwnerClass): ReturnType<HeldPartitions['rootsOf']> {
+    return this.#held.rootsOf(ownerClass);
+  }
+
+  /** Returns a partition's trees, one per owner class, or `undefined` if they are incomplete or being rebuilt. */
   treesOf(partition: PartitionId): readonly PartitionTree[] | undefined {
     const held = this.#held.of(partition);
     return held?.built === true && held.rebuild === undefined ? held.trees : undefined;

@@ -80,8 +80,12 @@ function find<Item>(tree: Tree<Item>, range: NameRange): Tree<Item> {
 
 function collect<Item>(tree: Tree<Item>, name: string, found: Item[]): void {
   for (let node = tree; node !== undefined && name < node.reach; node = node.right) {
+    // A left child's reach needs no check until the name is past the child's start, and comparisons are most of the cost.
+    while (name < node.from) {
+      node = node.left;
+      if (node === undefined) return;
+    }
     collect(node.left, name, found);
-    if (name < node.from) return;
     if (name >= node.to) continue;
     if (node.item !== undefined) found.push(node.item);
     if (node.more !== undefined) for (const item of node.more) found.push(item);
