@@ -1,6 +1,7 @@
 /** @module-tag slow */
 
 import { expect, test } from 'vitest';
+import { moveAfterPartialRead, restartDuringSync } from './directed-runs.ts';
 import { type WatchBug, watchBugs } from './watch-bugs.ts';
 import { runWatchModel } from './watch-model.ts';
 
@@ -46,4 +47,13 @@ test('the seed fully determines a run', () => {
 test.for(soonFound)('finds %s', (bug) => {
   for (let seed = 1; seed <= bugRuns; seed++) if (runWatchModel(seed, bug).violation !== undefined) return;
   expect.fail(`${bug} (${watchBugs[bug]}) was not found in ${bugRuns} runs`);
+});
+
+test.for([
+  ['restart-unnoticed', restartDuringSync, 'a change was never told'],
+  ['ahead-by-position', moveAfterPartialRead, 'a state went back'],
+] as const)('directed runs find %s, and pass without it', ([bug, run, symptom]) => {
+  const seeds = Array.from({ length: bugRuns }, (_, at) => at + 1);
+  expect(seeds.map((seed) => run(seed, bug))).toContain(symptom);
+  expect(seeds.flatMap((seed) => run(seed) ?? [])).toEqual([]);
 });

@@ -49,7 +49,12 @@ export function runWatchModel(seed: number, bug?: WatchBug, trace?: Trace): Watc
 }
 
 /** Delivers everything in flight and syncs all replicas. Every watcher must then be up to date. */
-function quiesce(world: World, exchanges: Exchanges, syncs: RangeSyncs, watchers: readonly Watcher[]): void {
+export function quiesce(
+  world: World,
+  exchanges: Exchanges,
+  syncs: RangeSyncs,
+  watchers: readonly Watcher[],
+): void {
   const { replicas, random } = world;
   world.isCalm = true;
   for (const replica of replicas) if (!replica.isUp) world.start(replica);
