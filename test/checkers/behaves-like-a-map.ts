@@ -73,6 +73,7 @@ const exemptions = [
   'put-in-0.6.0',
   'touch-before-format-14',
   'late-expiry',
+  'heartbeat-trip',
 ] as const;
 
 type Rules = MapHistory & { readonly allowed: ReadonlySet<(typeof exemptions)[number]> };
@@ -265,8 +266,8 @@ function expiryOf(call: MapCall, ttlMs: number, rules: Rules): Pick<Entry, 'earl
   return { earliestMs: call.startMs + ttlMs - errorMs, latestMs: call.endMs + ttlMs + errorMs + lateMs };
 }
 
-function errorMsOf({ precisionMs = 0 }: Rules): number {
-  return roundingMs + precisionMs;
+function errorMsOf({ precisionMs = 0, allowed }: Rules): number {
+  return roundingMs + (allowed.has('heartbeat-trip') ? precisionMs : 0);
 }
 
 function symptomOf(states: readonly State[], group: readonly MapCall[]): string {

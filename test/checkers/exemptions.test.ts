@@ -8,16 +8,17 @@ import { HandMadeHistory } from './hand-made-history.ts';
 
 const read = (file: string): string => readFileSync(join(root, file), 'utf8');
 
-/** The text of each section without its links, by the link to it. */
-const sections = new Map(
-  read('docs/guarantees.md')
-    .split(/^## /m)
-    .map((section) => {
-      const anchor = section.split('\n', 1).join().toLowerCase().replaceAll(',', '').replaceAll(' ', '-');
-      const text = section.replaceAll(/\[([^\]]+)\]\([^)]+\)/g, '$1').replaceAll(/\s+/g, ' ');
-      return [`docs/guarantees.md#${anchor}`, text];
-    }),
-);
+/** Returns the text of the linked section, without its links. */
+function sectionAt(link: string): string | undefined {
+  const [page = '', anchor] = link.split('#');
+  const anchorOf = (section: string): string =>
+    section.split('\n', 1).join().toLowerCase().replaceAll(/[,']/g, '').replaceAll(' ', '-');
+  return read(page)
+    .split(/^##? /m)
+    .find((section) => anchorOf(section) === anchor)
+    ?.replaceAll(/\[([^\]]+)\]\([^)]+\)/g, '$1')
+    .replaceAll(/\s+/g, ' ');
+}
 
 const checkerCode = globSync('test/{checkers,simulation,simulation/world}/*.ts', { cwd: root })
   .filter((file) => !/(\.test|exemptions)\.ts$/.test(file))
@@ -26,10 +27,10 @@ const checkerCode = globSync('test/{checkers,simulation,simulation/world}/*.ts',
   .join();
 
 test.each(Object.entries(exemptions))(
-  '%s quotes the guarantees, and a checker uses it',
+  '%s quotes the manual, and a checker uses it',
   (name, { link, sentence }) => {
     expect(sentence).toMatch(/^[A-Z].+\.$/);
-    expect(sections.get(link)).toContain(` ${sentence} `);
+    expect(sectionAt(link)).toContain(` ${sentence} `);
     expect(checkerCode.includes(`'${name}'`)).toBe(true);
   },
 );

@@ -1,6 +1,6 @@
 /**
- * Every case in which a checker accepts something that the plain guarantee forbids. Each one quotes its sentence on the guarantees
- * page, and must be no wider than that sentence. Campaigns print how often each one was used.
+ * Every case in which a checker accepts something that the plain guarantee forbids. Each one quotes its sentence in the manual, and
+ * must be no wider than that sentence. Campaigns print how often each one was used.
  */
 
 /** The sentences are quoted without their links. */
@@ -19,23 +19,36 @@ export const exemptions = {
     link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
     sentence: 'In rare cases, a retried write is stored twice.',
   },
-  'wrong-clock': {
+  'later-timestamp': {
     link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
     sentence:
-      'Clocks decide between overlapping last-write-wins writes. A wrong clock affects expiry only if no majority overrules it.',
+      'A last-write-wins put can lose to an earlier write with a later timestamp if the put is retried, or if a replica has lost that write with its disk.',
+  },
+  'second-stamp': {
+    link: 'docs/reference/replication.md#blind-writes',
+    sentence: 'Such a put crosses into each other region twice.',
+  },
+  'wrong-clock': {
+    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
+    sentence: 'A wrong clock shifts expiry by more than a round trip only if no majority overrules it.',
+  },
+  'heartbeat-trip': {
+    link: 'docs/reference/nodes.md#the-clusters-time',
+    sentence:
+      "One wrong clock among three or more therefore changes expiry by at most a heartbeat's round trip.",
   },
   'put-in-0.6.0': {
-    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
+    link: 'docs/operating/upgrading-from-0.x.md#guarantees-during-an-upgrade',
     sentence:
       'While a member runs 0.6.0 or earlier, a put can lose to the previous value or leave it as a sibling.',
   },
   'member-before-0.6.0': {
-    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
+    link: 'docs/operating/upgrading-from-0.x.md#guarantees-during-an-upgrade',
     sentence:
       'With a member older than 0.6.0, a delete can miss a value, and a quorum can rely on a replaced disk too soon.',
   },
   'touch-before-format-14': {
-    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
+    link: 'docs/operating/upgrading-from-0.x.md#guarantees-during-an-upgrade',
     sentence:
       'Until an upgraded cluster uses storage format 14, a touch writes the value again, so it can undo an overlapping write.',
   },
@@ -73,17 +86,20 @@ export const exemptions = {
     sentence: 'A watch can send an older state of a corrupt record until the replicas repair it.',
   },
   'weaker-settings': {
-    link: 'docs/guarantees.md#all-buckets',
+    link: 'docs/guarantees.md#guarantees-and-compatibility',
     sentence: 'Weaker levels and durability modes and sloppy quorums can hide or lose writes.',
   },
-  'local-level': { link: 'docs/guarantees.md#all-buckets', sentence: 'Regions have their own guarantees.' },
+  'local-level': {
+    link: 'docs/guarantees.md#guarantees-and-compatibility',
+    sentence: 'Regions have their own guarantees.',
+  },
   'earlier-directory': {
     link: 'docs/guarantees.md#new-foreign-and-copied-disks',
     sentence:
       'A node that returns to an earlier data directory can make quorum reads miss writes, until it reaches a node that saw the other directory.',
   },
   'cluster-without-uid': {
-    link: 'docs/guarantees.md#new-foreign-and-copied-disks',
+    link: 'docs/operating/upgrading-from-0.x.md#guarantees-during-an-upgrade',
     sentence:
       "A cluster from 0.6.0 or earlier gets its UID only once every member is upgraded, and still accepts a store without a UID under a member's name.",
   },

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { takeUses } from './exemptions.ts';
 import { inRegions, notApplied } from './hand-made-history.ts';
 import { oneWanCopy } from './one-wan-copy.ts';
 
@@ -27,4 +28,12 @@ test('a record must not cross twice', () => {
 
 test('no more records may cross than there were writes', () => {
   expect(check('us 1', 'us 2', 'us 3')).toEqual(['3 records were sent to us for 2 writes']);
+});
+
+test('an outranked write may cross once more, which counts as an exemption', () => {
+  const copyOf = (record: string) => ({ bucket: 'b', key: 'k', toRegion: 'us', record, atMs: 0 });
+  takeUses();
+  expect(oneWanCopy(key, ['1', '2', '3'].map(copyOf), [copyOf('2')])).toEqual([]);
+  expect(takeUses()['second-stamp']).toBe(1);
+  expect(oneWanCopy(key, ['1', '2', '3', '4'].map(copyOf), [copyOf('2')])).toHaveLength(1);
 });

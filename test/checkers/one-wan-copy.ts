@@ -7,6 +7,7 @@
  */
 
 import { violationOf } from './attempt-text.ts';
+import { withExemptions } from './exemptions.ts';
 import type { KeyHistory, Violation } from './history.ts';
 
 export interface SentRecord {
@@ -29,12 +30,18 @@ export function oneWanCopy(
   copies: readonly WanCopy[],
   outranked: readonly SentRecord[] = [],
 ): readonly Violation[] {
-  const writes = key.attempts.filter(
-    ({ kind, outcome }) => kind === 'write' && outcome.kind !== 'not-applied',
-  );
   const isOwn = (sent: SentRecord): boolean => sent.bucket === key.bucket && sent.key === key.key;
   const own = copies.filter(isOwn);
   const secondRounds = new Set(outranked.filter(isOwn).map(({ record }) => record)).size;
+  return withExemptions(['second-stamp'], (allowed) =>
+    extraCopies(key, own, allowed.has('second-stamp') ? secondRounds : 0),
+  );
+}
+
+function extraCopies(key: KeyHistory, own: readonly WanCopy[], secondRounds: number): readonly Violation[] {
+  const writes = key.attempts.filter(
+    ({ kind, outcome }) => kind === 'write' && outcome.kind !== 'not-applied',
+  );
   return [...Map.groupBy(own, ({ toRegion }) => toRegion)].flatMap(([region, sent]) => {
     const again = sent.filter(({ record }, at) => sent.findIndex((copy) => copy.record === record) < at)[
       secondRounds

@@ -45,10 +45,10 @@ export function scanFindsAll(run: RunHistory, scans: readonly FinishedScan[]): r
   const skewMs = 2 * (run.wallClocks?.errorMsMax ?? Number.POSITIVE_INFINITY);
   return run.keys.flatMap((key) => {
     const missing = scans.filter((scan) => isScanned(scan, key) && !scan.found.has(key.key));
-    return withExemptions(key.conflictPolicy === 'last-write-wins' ? ['wrong-clock'] : [], (allowed) =>
+    return withExemptions(key.conflictPolicy === 'last-write-wins' ? ['later-timestamp'] : [], (allowed) =>
       despiteLosses(key, run, (_, assumed) =>
         missing.flatMap((scan) => {
-          const write = promisedWrite(key, assumed, scan, allowed.has('wrong-clock') ? skewMs : 0);
+          const write = promisedWrite(key, assumed, scan, allowed.has('later-timestamp') ? skewMs : 0);
           if (write === undefined) return [];
           const { client, startedMs, endedMs } = scan;
           const message = `${attemptText(write)} is missing from the scan by ${client} from ${startedMs} ms to ${endedMs} ms`;

@@ -1,0 +1,196 @@
+// @module-tag slow
+
+/** The exceptions to the guarantees that no other scenario shows. `tools/exceptions.test.ts` lists the tests of all of them. */
+
+import { expect, test } from 'vitest';
+import { requestsMax } from '../../../src/core/linearizable/applied-requests.ts';
+import type { Change } from '../../../src/gen/kindred/v1/kv.ts';
+import { BlindWrite, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
+import { add, bank, withId } from '../../support/transaction-parts.ts';
+import { OpenWatch, rangeOf } from './harness/open-watch.ts';
+import { at, collect, increment, keyOf, names, textOf, ttl } from './harness/requests.ts';
+import { members, start as startWithBackups } from './harness/rewound-bucket.ts';
+import { noAntiEntropy } from './harness/settings.ts';
+import { SimulatedCluster } from './harness/simulated-cluster.ts';
+
+const key = keyOf('k');
+const first = withId(1);
+const retry = { options: { ...first.options, retry: true } };
+let cluster: SimulatedCluster;
+
+const via = (node: string) => cluster.node(node).keyValue;
+const holdMergesFrom = (node: string) =>
+  cluster.hold(({ from, call }) => from === node && call.$case === 'merge');
+
+/** Lets only n3 store an update, kills n3, and retries the update through n1. */
+async function retryAfterFailure(changes: Change[]): Promise<void> {
+  cluster = await SimulatedCluster.start();
+  const held = holdMergesFrom('n3');
+  const failed = expect(via('n3').update({ key, changes, ...first })).rejects.toThrow('UNAVAILABLE');
+  await cluster.until(() => cluster.holders('k').includes('n3'));
+  await cluster.kill('n3');
+  await failed;
+  held.release();
+  await via('n1').update({ key, changes, ...retry });
+}
+
+test('exception: a retried increment counts twice if the node with its first attempt has failed', async () => {
+  await retryAfterFailure(increment());
+  await cluster.start('n3');
+  expect(await cluster.get('n1', 'k', at('all'))).toEqual(['2']);
+});
+
+test('exception: a retried addition brings back a member that was removed', async () => {
+  await retryAfterFailure([members('set', ['ann'])]);
+  await via('n1').update({ key, changes: [members('set', [], ['ann'])] });
+  await cluster.start('n3');
+  const { versions } = await via('n1').get({ key, ...at('all') });
+  expect(versions).toMatchObject([
+    { body: { value: { fields: { set: { set: { members: [Buffer.from('ann')] } } } } } },
+  ]);
+});
+
+async function countFor(seconds: number, node: string): Promise<string | undefined> {
+  return (await via(node).update({ key, changes: increment(), ttl: { seconds } })).value?.count;
+}
+
+test('exception: an increment is lost after a late touch', async () => {
+  cluster = await SimulatedCluster.start({ settings: noAntiEntropy });
+  await countFor(1, 'n1');
+  await cluster.inSync('k');
+  const [fromN1, fromN2] = [holdMergesFrom('n1'), holdMergesFrom('n2')];
+  const touching = via('n1').touch({ key, ...ttl(3_600) });
+  await cluster.advance(1_100);
+  // n3 confirms the expiry to n2, and then accepts the touch.
+  cluster.separate(['n1'], ['n2']);
+  const second = countFor(60, 'n2');
+  await cluster.until(fromN2.hasCaught);
+  fromN1.release();
+  expect((await touching).applied).toBe(true);
+  fromN2.release();
+  await second;
+  await cluster.heal();
+  expect(await cluster.get('n3', 'k', at('all'))).toEqual(['1']);
+});
+
+test('exception: an increment expires early on a replica that missed a delete', async () => {
+  cluster = await SimulatedCluster.start();
+  await countFor(10, 'n1');
+  await cluster.inSync('k');
+  const held = cluster.hold(({ call, to }) => call.$case === 'merge' && to === 'n3');
+  await cluster.delete('n1', 'k');
+  await countFor(3_600, 'n3');
+  held.release();
+  await cluster.advance(11_000);
+  expect(await cluster.get('n1', 'k', at('all'))).toEqual([]);
+});
+
+test('exception: a retried put overwrites a newer value once the replicas have forgotten its request ID', async () => {
+  cluster = await SimulatedCluster.start();
+  await cluster.put('n1', 'k', 'old', first);
+  await cluster.put('n1', 'k', 'new');
+  await cluster.restart(...cluster.ids);
+  await cluster.put('n1', 'k', 'old', retry);
+  expect(await cluster.get('n2', 'k')).toEqual(['old']);
+});
+
+test('exception: a retry of a linearizable write is applied again after a restore', async () => {
+  const original = await startWithBackups('linearizable');
+  await original.update('k', increment(), first);
+  await original.backUp();
+  const restored = await startWithBackups('linearizable');
+  restored.saved(original.saved());
+  await restored.restore();
+  await restored.update('k', increment(), retry);
+  expect(await restored.get('k')).toEqual(['2']);
+});
+
+test('exception: a first attempt that follows its retry is applied again by a leader that lacks its request ID', async () => {
+  cluster = await SimulatedCluster.start({
+    buckets: [bank],
+    settings: { anti_entropy: { interval_ms: 600_000 } },
+  });
+  const { replicas } = await cluster.anyNode.topology.locate({ key: keyOf('bank:k') });
+  const [leader = '', follower = ''] = replicas.map(({ nodeId }) => nodeId);
+  await cluster.stop(leader);
+  await cluster.put(follower, 'bank:k', 'old', retry);
+  // These writes evict the request ID from the key's record.
+  const newer = names(2 * requestsMax).map((_, id) =>
+    cluster.put(follower, 'bank:k', 'new', withId(100 + id)),
+  );
+  await Promise.all(newer);
+  await cluster.start(leader);
+  await cluster.advance(6_000);
+  await cluster.put(leader, 'bank:k', 'old', first);
+  expect(await cluster.get(follower, 'bank:k')).toEqual(['old']);
+});
+
+test('exception: a linearizable value expires late if its replicas were down', async () => {
+  cluster = await SimulatedCluster.start({ buckets: [bank] });
+  await cluster.put('n1', 'bank:k', 'v', ttl(60));
+  await cluster.stop(...cluster.ids);
+  await cluster.advance(61_000);
+  await cluster.start(...cluster.ids);
+  expect(await cluster.get('n1', 'bank:k')).toEqual(['v']);
+});
+
+test('exception: separate gets show part of a transaction', async () => {
+  cluster = await SimulatedCluster.start({ buckets: [bank] });
+  const a = await cluster.get('n1', 'bank:a');
+  await via('n2').transact({ mutations: [add('a', 1), add('b', 1)], ...first });
+  expect([a, await cluster.get('n1', 'bank:b')]).toEqual([[], ['1']]);
+});
+
+test('exception: an acknowledged write is lost with a majority of its disks', async () => {
+  cluster = await SimulatedCluster.start();
+  await cluster.stop('n3');
+  await cluster.put('n1', 'k', 'v');
+  await cluster.wipe('n1', 'n2');
+  await cluster.start('n3');
+  await cluster.start('n1', 'n2');
+  expect(await cluster.eventually(() => cluster.get('n3', 'k', at('all')))).toEqual([]);
+});
+
+test('exception: an attempt that is still in the network is applied after its retry was rejected', async () => {
+  cluster = await SimulatedCluster.start();
+  const create = { causality: { $case: 'blind', value: BlindWrite.BLIND_WRITE_REJECT } } as const;
+  await cluster.put('n1', 'k', 'theirs');
+  await expect(cluster.put('n1', 'k', 'mine', { ...create, ...retry })).rejects.toMatchObject({
+    detail: { writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED },
+  });
+  await cluster.delete('n1', 'k');
+  await cluster.put('n2', 'k', 'mine', { ...create, ...first });
+  expect(await cluster.get('n3', 'k')).toEqual(['mine']);
+});
+
+test('exception: a scan that resumes in the middle of a batch returns keys twice', async () => {
+  cluster = await SimulatedCluster.start();
+  await Promise.all(names(40).map((name) => cluster.put('n1', name, 'v')));
+  const scan = (more: object) => collect(via('n1').scan({ range: { bucket: 'default' }, ...more }));
+  const resumeToken = (await cluster.eventually(() => scan({ limit: 10 }))).at(-1)?.resumeToken;
+  const [interrupted] = await scan({ resumeToken });
+  // The batch has one token for all its keys, so a client that stops after the first key has only the previous token.
+  expect(interrupted?.rows.length).toBeGreaterThan(1);
+  const resumed = (await scan({ resumeToken })).flatMap(({ rows }) =>
+    rows.map((row) => textOf(row.key?.key)),
+  );
+  expect(resumed).toContain(textOf(interrupted?.rows[0]?.key?.key));
+});
+
+test('exception: a watch sends an older state of a corrupt record', async () => {
+  cluster = await SimulatedCluster.start();
+  const n1 = cluster.node('n1');
+  await cluster.put('n1', 'k', 'old', at('all'));
+  const watch = await OpenWatch.synced(n1, rangeOf('default'));
+  const held = holdMergesFrom('n1');
+  const put = cluster.put('n1', 'k', 'new');
+  await watch.reports({ k: 'new' });
+  n1.rarePaths['record-cache-misses'] = 100;
+  expect(n1.disk.flipBits(1)).toEqual(['default/k']);
+  await cluster.get('n1', 'k');
+  await watch.reports({ k: 'old' });
+  held.release();
+  await put;
+  await watch.reports({ k: 'new' });
+  expect(watch.hasGap).toBe(false);
+});
