@@ -13,11 +13,19 @@ import type { WriteDecision, WriteIntent, WriteRules } from './write-intent.ts';
 export function isOutranked(
   { versions: [sent] }: VersionedRecord,
   { versions: [kept] }: VersionedRecord,
-  { memory, recordKey }: KeyRequests,
+  requests: KeyRequests,
 ): boolean {
   if (sent === undefined || kept === undefined || compareWritten(kept, sent) <= 0) return false;
-  const attempts = sent.requestId === undefined ? [] : memory.attemptsAt(recordKey, sent.requestId);
-  return attempts.every(({ dot }) => sameDot(dot, sent.dot));
+  return !hasOtherAttempt(requests, sent.requestId, sent.dot);
+}
+
+function hasOtherAttempt(
+  requests: KeyRequests | undefined,
+  requestId: Uint8Array | undefined,
+  own: Dot,
+): boolean {
+  if (requests === undefined || requestId === undefined) return false;
+  return requests.memory.attemptsAt(requests.recordKey, requestId).some(({ dot }) => !sameDot(dot, own));
 }
 
 /** `local` must include the records of a quorum, and `first` is the dot of the write's first version. */
@@ -28,8 +36,9 @@ export function decideRestamp(
   { first, fenceMicros }: { readonly first: Dot; readonly fenceMicros: number },
 ): WriteDecision {
   const latest = local?.versions[0];
-  // If the latest writer had seen the first version, a second one would undo that writer's change.
-  if (local && latest && (sameDot(latest.dot, first) || covers(latest.clock, first)))
+  // If the latest writer had seen the first version, or may have followed a retry, a second version would undo that writer's change.
+  const wasSeen = latest !== undefined && (sameDot(latest.dot, first) || covers(latest.clock, first));
+  if (local && (wasSeen || hasOtherAttempt(rules.requests, intent.requestId, first)))
     return { kind: 'replayed', record: local, dot: first, context: contextOf(local) };
   // Until the fence reaches the start deadline, the record has nothing that followed from a resend (start-window.ts).
   const isFenced = fenceMicros >= (intent.startByMicros ?? 0);

@@ -252,6 +252,23 @@ describe('a put whose copies are delayed', () => {
     expect(await cluster.get('n3', key)).toEqual(['new']);
   });
 
+  test('does not replace the put that followed a retry which only its coordinator and a silent replica have seen', async () => {
+    const cluster = await start();
+    const toSecond = cluster.hold(({ from, to, call }) => from === 'n1' && to === 'n2' && isWrite(call));
+    const toThird = cluster.hold(({ from, to, call }) => from === 'n1' && to === 'n3' && isWrite(call));
+    // The retry reads only from n3, so it creates its own version, and stores it only on n1.
+    const retried = cluster.hold(({ from, to, call }) => from === 'n2' && to === (isWrite(call) ? 'n3' : 'n1'));
+    const first = cluster.put('n1', key, 'old', withId());
+    await cluster.advance(10);
+    await cluster.put('n2', key, 'old', withId(true));
+    const newer = cluster.hold(({ from, to, call }) => from === 'n3' && to === 'n1' && isWrite(call));
+    await cluster.put('n3', key, 'new');
+    toThird.release();
+    await first;
+    for (const held of [toSecond, retried, newer]) held.release();
+    expect(await cluster.get('n3', key)).toEqual(['new']);
+  });
+
   test('does not replace the put that followed its cancellation', async () => {
     const cluster = await start();
     const slow = cluster.hold(({ from, call }) => from === 'n1' && isWrite(call));
