@@ -11,7 +11,6 @@ const readers: Readonly<Record<string, readonly string[]>> = {
   'compares the clocks of nodes': ['membership/liveness/', 'node/node-time.ts'],
   'orders writes, transactions or processes': [
     'core/causality/clocks.ts',
-    'storage/watermark-writer.ts',
     'membership/build-membership.ts',
     'membership/gossip/gossip-exchange.ts',
     'reconfiguration/admin/cluster-administration.ts',

@@ -27,6 +27,7 @@ export function alarmsOf(
   return [
     ...(unreadyReason === undefined ? [] : [unreadyAlarm(parts, unreadyReason)]),
     ...peerAlarms(parts, viewOf),
+    ...doubtAlarms(parts),
     ...clockAlarms(parts),
     ...storeAlarms(parts),
     ...newStoreAlarms(parts),
@@ -133,6 +134,20 @@ function outageText(
     problem: `${name} is down or unreachable: ${reason}.`,
     remedy: `Start ${name} or restore the network to it, and it will catch up automatically. If it is permanently gone, replace it or remove it from the cluster.`,
   };
+}
+
+function doubtAlarms({ layout, clusterTime }: NodeParts): readonly Alarm[] {
+  // This call updates `isInDoubt`.
+  clusterTime.nowMicros();
+  if (!clusterTime.isInDoubt) return [];
+  const effects = 'so it rejects scans, new watches and calls that involve a TTL';
+  return [
+    {
+      summary: `no majority of the clocks confirms this node's time, ${effects}: start the nodes that are down, or correct the wrong clock`,
+      problem: `No majority of the clocks confirms the time of ${machineOf(layout.self)}, ${effects}.`,
+      remedy: 'Start the nodes that are down, or correct the wrong clock.',
+    },
+  ];
 }
 
 /** The hybrid clock and the fence never go back, so they stay ahead after a wall clock has been corrected. */

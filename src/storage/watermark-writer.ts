@@ -1,4 +1,5 @@
 import type { HybridClock } from '../core/causality/clocks.ts';
+import type { ClusterTime } from '../core/causality/cluster-time.ts';
 import { nextWatermark, watermarkEveryMs } from '../core/causality/watermark.ts';
 import type { BackgroundService } from '../env/background-service.ts';
 import type { Env, Timer } from '../env/env.ts';
@@ -9,6 +10,7 @@ import type { IdentityStore } from './stores/identity-store.ts';
 interface WatermarkWriterDependencies {
   readonly env: Env;
   readonly log: Logger;
+  readonly clusterTime: ClusterTime;
   readonly clock: Pick<HybridClock, 'last'>;
   readonly identity: Pick<IdentityStore, 'highWaterMicros' | 'saveHighWater'>;
 }
@@ -33,9 +35,9 @@ export class WatermarkWriter implements BackgroundService {
 
   /** Rejects with EngineError. */
   save(): Promise<void> {
-    const { env, clock, identity } = this.#deps;
+    const { clusterTime, clock, identity } = this.#deps;
     return identity.saveHighWater(
-      nextWatermark(identity.highWaterMicros, env.clock.wallMicros(), clock.last),
+      nextWatermark(identity.highWaterMicros, clusterTime.nowMicros(), clock.last),
     );
   }
 }

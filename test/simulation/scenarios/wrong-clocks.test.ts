@@ -9,7 +9,8 @@ import { locks, noAntiEntropy, shortGrace } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
 const hourMicros = 3_600_000_000;
-const inDoubt = { message: expect.stringContaining('no majority of the clocks') };
+const doubt = 'no majority of the clocks';
+const inDoubt = { message: expect.stringContaining(doubt) };
 const buckets = [{ name: 'default' }, locks];
 let cluster: SimulatedCluster;
 
@@ -58,6 +59,7 @@ test('a node that starts with a wrong clock and reaches only one peer rejects wh
     ...inDoubt,
     detail: { writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED },
   });
+  expect(cluster.node('n2').alarms).toContain(doubt);
   await cluster.put('n2', 'lasting', 'v');
   expect([await cluster.get('n2', 'lasting'), await cluster.get('n1', 'session')]).toEqual([['v'], ['v']]);
 
@@ -66,7 +68,32 @@ test('a node that starts with a wrong clock and reaches only one peer rejects wh
   await cluster.start('n3');
   expect(await cluster.get('n2', 'session')).toEqual(['v']);
   expect(await cluster.get('n2', 'locks:job')).toEqual(['ann']);
+  expect(cluster.node('n2').alarms).not.toContain(doubt);
 });
+
+test.each([
+  ['while it ran', false],
+  ['when it started', true],
+])(
+  'a clock that was ahead %s leaves no trace in the timestamps after a restart',
+  async (_, restartsAhead) => {
+    cluster = await SimulatedCluster.start();
+    await jump(hourMicros, 'n3');
+    if (restartsAhead) {
+      await cluster.stop('n3');
+      await cluster.start('n3');
+    }
+    await cluster.advance(3_000);
+    await jump(-hourMicros, 'n3');
+    await cluster.stop('n3');
+    await cluster.start('n3');
+    await cluster.put('n3', 'k', 'v');
+    const { versions } = await cluster.node('n3').keyValue.get({ key: keyOf('k') });
+    const nowSeconds = cluster.node('n1').process.clock.wallMicros() / 1e6;
+    expect(Math.abs((versions[0]?.writtenAt?.seconds ?? 0) - nowSeconds)).toBeLessThan(2);
+    expect(cluster.node('n3').alarms).toBe('');
+  },
+);
 
 test('TTLs work again a heartbeat after all clocks were corrected', async () => {
   cluster = await SimulatedCluster.start();
