@@ -15,18 +15,22 @@ import type { Cluster } from '../targets/cluster.ts';
 import type { CommandLine } from './install.ts';
 import type { ClientJob, ClientResult, Timeline } from './typescript/main.ts';
 
-/** Only the Go program supports direct routing and a shared pipeline. */
+/** Only the Go program supports direct routing, a shared pipeline and stubs. */
 export type StoreName =
   | 'kindred'
   | 'kindred-routed'
   | 'kindred-unrouted'
   | 'kindred-unary'
   | 'kindred-pipeline'
+  | 'kindred-stub'
+  | 'etcd-stub'
   | 'etcd';
 
 export interface Job extends Omit<ClientJob, 'keyPrefix'> {
   /** The size of the values that the bucket was filled with, which selects the keys. Defaults to `storedValueBytes`. */
   readonly filledValueBytes?: number;
+  /** Times the calls of `perSecond` from when they start. Otherwise, the timer's delay would make two stores look more alike. */
+  readonly timesFromStart?: boolean;
 }
 
 /** The result of one job. Server CPU and memory are NaN without /proc. */
