@@ -74,3 +74,15 @@ test('counts deletes that have no request ID', () => {
   history.witness({ dot: 'c1' }, 12);
   expect(violations(history)).toEqual([expect.stringContaining('only 1 have an unknown outcome')]);
 });
+
+test('a last-write-wins delete explains one earlier deletion that its replica stored while it ran', () => {
+  const restamped = (dot: string, atMs: number): HandMadeHistory =>
+    new HandMadeHistory({ bucket: 'lww', conflictPolicy: 'last-write-wins' })
+      .delete(10, 20, 'a3')
+      .witness({ dot }, atMs)
+      .witness({ dot: 'a3' }, 18);
+  expect(violations(restamped('a2', 12))).toEqual([]);
+  expect(violations(restamped('a2', 8))).toHaveLength(1);
+  expect(violations(restamped('b2', 12))).toHaveLength(1);
+  expect(violations(restamped('a2', 12).witness({ dot: 'a1' }, 11))).toHaveLength(1);
+});

@@ -4,7 +4,8 @@
  * Every value that is read or stored must come from an attempt that succeeded or had an unknown outcome. NOT_APPLIED describes one
  * attempt only, so another attempt with the same request ID can account for the value. Deletes and touches have no value and are
  * identified by request ID. Deletes without an ID are counted instead: each attempt creates at most one version, so unexplained
- * deletions must not outnumber deletes with an unknown outcome.
+ * deletions must not outnumber deletes with an unknown outcome. Under last-write-wins, a delete that is stamped again (ADR 4)
+ * creates two versions on one replica, and returns only the second.
  *
  * Not checked: touches without a request ID, and any write without a value if there is no disk observer.
  */
@@ -77,13 +78,20 @@ function countDeletions(key: KeyHistory, known: KnownVersions, violations: Viola
     unexplained.set(dot, atMs);
   }
   if (unexplained.size === 0) return;
-  let possible = 0;
-  for (const { action, outcome } of known.writes) {
-    if (action !== 'delete') continue;
-    if (outcome.kind === 'done' && outcome.dot !== undefined) unexplained.delete(outcome.dot);
-    if (outcome.kind === 'unknown') possible++;
+  const deletes = known.writes.filter(({ action }) => action === 'delete');
+  const mayRestamp = key.conflictPolicy === 'last-write-wins';
+  const returned = deletes.flatMap(({ outcome, invokedMs, returnedMs }) =>
+    outcome.kind === 'done' && outcome.dot !== undefined ? { dot: outcome.dot, invokedMs, returnedMs } : [],
+  );
+  for (const { dot } of returned) unexplained.delete(dot);
+  for (const { dot, invokedMs, returnedMs } of mayRestamp ? returned : []) {
+    const first = [...unexplained].find(
+      ([other, atMs]) => other.split('/')[0] === dot.split('/')[0] && atMs >= invokedMs && atMs <= returnedMs,
+    );
+    if (first !== undefined) unexplained.delete(first[0]);
   }
-  if (unexplained.size <= possible) return;
+  const possible = deletes.filter(({ outcome }) => outcome.kind === 'unknown').length;
+  if (unexplained.size <= possible * (mayRestamp ? 2 : 1)) return;
   const rejected = known.writes.filter((w) => w.action === 'delete' && w.outcome.kind === 'not-applied');
   const atMs = Math.max(...unexplained.values());
   const dots = [...unexplained.keys()].join(', ');
