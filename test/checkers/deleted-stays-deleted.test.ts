@@ -53,22 +53,37 @@ test('ignores versions superseded by puts', () => {
   expect(violations(history)).toEqual([]);
 });
 
-const wallClocks = { microsAtZero: 1_000_000, errorMsMax: 100, errorMsAfterHeal: 0 };
+const majority = { errorMs: 100, lapses: [] };
+const wallClocks = { microsAtZero: 1_000_000, errorMsMax: 60_000, errorMsAfterHeal: 0, majority };
 const expiring = { dot: 'a1', value: 'v1', expiresAt: 1_000_000 + 500_000 };
 
-test('reports a value that is read after it expired on every clock', () => {
+test('reports a value that is read after it expired for a majority of the clocks', () => {
   const history = (from: number): HandMadeHistory =>
     new HandMadeHistory().put('v1', 0, 5, 'a1', { ttlMs: 500 }).read(from, from + 1, 'a1', [expiring]);
   expect(violations(history(590), { wallClocks })).toEqual([]);
   expect(violations(history(590))).toEqual([]);
   expect(violations(history(700), { wallClocks })).toEqual([
-    expect.stringContaining('1/1/1 expired at least 100 ms ago on every clock'),
+    expect.stringContaining("1/1/1 expired at least 100 ms ago by the cluster's time"),
   ]);
   expect(violations(history(1100), { wallClocks })).toHaveLength(1);
   expect(violations(history(700))).toEqual([]);
 });
 
-test('reports a value that disappears before it expired on any clock', () => {
+test('one wrong clock excuses a read only while no majority can overrule that clock', () => {
+  const history = new HandMadeHistory()
+    .put('v1', 0, 5, 'a1', { ttlMs: 500 })
+    .read(700, 701, 'a1', [expiring]);
+  const withLapse = (untilMs: number) => ({
+    wallClocks: {
+      ...wallClocks,
+      majority: { ...majority, lapses: [{ fromMs: 0, untilMs, errorMs: 60_000 }] },
+    },
+  });
+  expect(violations(history, withLapse(700))).toEqual([]);
+  expect(violations(history, withLapse(699))).toHaveLength(1);
+});
+
+test("reports a value that disappears before it expired by the majority's time", () => {
   const history = (from: number): HandMadeHistory =>
     new HandMadeHistory().put('v1', 0, 5, 'a1').read(from, from + 1, 'a1 b1', [
       { dot: 'a1', expiresAt: expiring.expiresAt },

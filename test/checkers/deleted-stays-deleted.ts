@@ -7,8 +7,7 @@
  * A value written concurrently with the delete survives by design. A recreated key has a new dot, and so does a retry that the
  * delete had not seen (docs/internals/causality.md, "Request ids").
  *
- * Nodes compare expiry times with their own wall clocks, so the check allows for clock error (`RunHistory.wallClocks`). A value
- * must be expired once every clock has passed its expiry time, and live while none has.
+ * Nodes compare expiry times with the cluster's time, so the check allows for the error of that time (`time-error.ts`).
  */
 
 import { attemptText, violationOf } from './attempt-text.ts';
@@ -18,6 +17,7 @@ import type { KeyHistory, RunHistory, Violation } from './history.ts';
 import { type DoneWrite, knownVersions } from './known-versions.ts';
 import { reappearances } from './reappearance.ts';
 import { isQuorum, mustSee, type Stored } from './regional-quorums.ts';
+import { timeErrorMs } from './time-error.ts';
 
 const name = 'deleted-stays-deleted';
 
@@ -33,8 +33,11 @@ export function deletedStaysDeleted(key: KeyHistory, run: RunHistory): readonly 
   if (wallClocks === undefined) return violations;
   const microsAt = (ms: number): number => wallClocks.microsAtZero + ms * 1_000;
   for (const read of knownVersions(key).doneReads) {
-    const errorMicros =
-      1_000 * (read.invokedMs >= run.healedMs ? wallClocks.errorMsAfterHeal : wallClocks.errorMsMax);
+    const errorMs =
+      read.invokedMs >= run.healedMs
+        ? wallClocks.errorMsAfterHeal
+        : timeErrorMs(wallClocks, read.invokedMs, read.returnedMs);
+    const errorMicros = 1_000 * errorMs;
     for (const { dot, value, expiresAtMicros } of read.outcome.versions) {
       if (expiresAtMicros === undefined) continue;
       const offMicros =
@@ -45,8 +48,8 @@ export function deletedStaysDeleted(key: KeyHistory, run: RunHistory): readonly 
       const offMs = Math.floor((offMicros - errorMicros) / 1_000);
       const message =
         value === undefined
-          ? `${dot} has at least ${offMs} ms left on every clock, but ${attemptText(read)} shows it as expired`
-          : `${dot} expired at least ${offMs} ms ago on every clock, but ${attemptText(read)} shows "${value}"`;
+          ? `${dot} has at least ${offMs} ms left by the cluster's time, but ${attemptText(read)} shows it as expired`
+          : `${dot} expired at least ${offMs} ms ago by the cluster's time, but ${attemptText(read)} shows "${value}"`;
       violations.push(violationOf(name, key, [read], read.returnedMs, message));
     }
   }

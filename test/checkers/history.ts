@@ -244,6 +244,8 @@ export interface RunHistory {
   readonly endedMs: number;
   /** True if an observer saw every disk, so `witnessed` is complete. */
   readonly omniscient: boolean;
+  /** True if a node ran release 0.7.0 or earlier, which doesn't report that a put is outranked. */
+  readonly hasOlderNodes?: boolean | undefined;
   /** The error bounds of the wall clocks. If absent, TTLs are not checked. */
   readonly wallClocks?: WallClocks | undefined;
 }
@@ -255,6 +257,14 @@ export interface WallClocks {
   readonly errorMsMax: number;
   /** The largest error after the faults ended. */
   readonly errorMsAfterHeal: number;
+  readonly majority: ClockMajority;
+}
+
+export interface ClockMajority {
+  /** The largest error of the time that a majority of the clocks gives a node. */
+  readonly errorMs: number;
+  /** The periods in which no majority could overrule a node's clock, with the largest error of that clock. */
+  readonly lapses: readonly { readonly fromMs: number; readonly untilMs: number; readonly errorMs: number }[];
 }
 
 /** A violation of a guarantee. */

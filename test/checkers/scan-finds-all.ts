@@ -4,7 +4,7 @@
  * QUORUM reads, so the other checkers verify their contents.
  *
  * A key may be missing if a delete or a write with a TTL had not definitely finished when the value was written. Under
- * last-write-wins, any such attempt counts regardless of its time, because clocks differ.
+ * last-write-wins, an earlier one may also have won by its timestamp, but only if the put couldn't be stamped again (ADR 4).
  *
  * Not checked: CRDT keys.
  */
@@ -13,10 +13,10 @@ import { groupOfText } from '../workload/key-text.ts';
 import { attemptText, violationOf } from './attempt-text.ts';
 import { copiesOf, lossesOfReplicas } from './copies-left.ts';
 import { withExemptions } from './exemptions.ts';
-import type { KeyHistory, RunHistory, Violation } from './history.ts';
+import type { KeyHistory, RunHistory, Violation, WriteAttempt } from './history.ts';
 import { type DoneWrite, endOf, knownVersions } from './known-versions.ts';
 import { despiteLosses } from './lost-data.ts';
-import { mustSee, type Request } from './regional-quorums.ts';
+import { isQuorum, mustSee, type Request } from './regional-quorums.ts';
 
 /** A completed scan. */
 export interface FinishedScan {
@@ -80,11 +80,25 @@ function promisedWrite(
     // The response to a retry describes the version that an earlier attempt created.
     const attempts = writes.filter((other) => other.write === write.write);
     const begunMs = Math.min(...attempts.map(({ invokedMs }) => invokedMs));
-    if (byDot.get(dot)?.mayBeHidden === true || deadly.some((other) => endOf(other) + skewMs >= begunMs))
-      return false;
+    const mayLoseTo = (other: WriteAttempt): boolean =>
+      run.hasOlderNodes === true ||
+      attempts.length > 1 ||
+      losses.some(({ atMs }) => atMs >= other.invokedMs && atMs <= write.returnedMs) ||
+      !meetAtQuorum(key, other, write);
+    const mayHaveWon = (other: WriteAttempt): boolean =>
+      endOf(other) >= begunMs || (endOf(other) + skewMs >= begunMs && mayLoseTo(other));
+    if (byDot.get(dot)?.mayBeHidden === true || deadly.some(mayHaveWon)) return false;
     const read = { level: 'quorum', ...scan.request, returnedMs: scan.endedMs } as const;
     return mustSee(key, losses, { attempt: write, copies: copiesOf(key, write) }, read);
   });
+}
+
+/** Returns true if the put's level requires a replica that has the earlier write. */
+function meetAtQuorum(key: KeyHistory, earlier: WriteAttempt, put: DoneWrite): boolean {
+  if (earlier.outcome.kind !== 'done' || put.sloppy === true || !isQuorum(key, put)) return false;
+  const attempt = { ...earlier, outcome: earlier.outcome };
+  const asRead = put.level === 'all' ? { ...put, level: 'quorum' as const } : put;
+  return mustSee(key, [], { attempt, copies: copiesOf(key, attempt) }, asRead);
 }
 
 /** Detects duplicate rows in a resumed scan, and rows of a group that are out of order. */

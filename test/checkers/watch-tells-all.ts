@@ -7,9 +7,9 @@
  *   returns. Corrupt records are exempt, because they are restored from other replicas.
  * - A watch sends only the keys that it watches, even if it shares a subscription with other watches.
  *
- * Not checked: versions with a TTL, because expiry is not a change and each node uses its own clock. A value that looked expired to
- * one node therefore returns if a touch removes its TTL while it is still live on another node's clock. That takes clocks that
- * differ by enough, or a touch that was still in flight when the value expired.
+ * Not checked: versions with a TTL, because expiry is not a change. A value that looked expired to one node returns if a touch removes
+ * its TTL while it is still live for another node. That takes a wrong clock that no majority overrules, or a touch that was still in
+ * flight when the value expired.
  */
 
 import type { KeyName } from '../simulation/plan/seed-plan.ts';
@@ -139,11 +139,11 @@ export class WatchedKeys {
     this.#violate(key, `the watch missed a change without reporting a gap: ${difference}`, atMs);
   }
 
-  /** Returns the violations that neither corruption nor a touch explains. `skewMs` is the largest difference between two clocks. */
+  /** Returns the violations that neither corruption nor a touch explains. `errorMs` bounds the error of a node's time in a period. */
   proven(
     losses: readonly MemoryLoss[],
     writes: readonly WriteAttempt[] = [],
-    skewMs = 0,
+    errorMs: (fromMs: number, untilMs: number) => number = () => 0,
     repairedMs: (loss: MemoryLoss, path: string) => number = () => Number.POSITIVE_INFINITY,
   ): readonly Violation[] {
     const isCorrupt = (violation: Violation): boolean =>
@@ -163,9 +163,10 @@ export class WatchedKeys {
           write.outcome.kind !== 'not-applied',
       );
       const neededMs = back === undefined ? Number.POSITIVE_INFINITY : skewToReturn(back, own);
+      const writtenMs = own.find(({ value }) => value === back?.value)?.invokedMs ?? 0;
       return (
         isExempt('touch-at-expiry', neededMs <= 0) ||
-        isExempt('wrong-clock', neededMs <= skewMs) ||
+        isExempt('wrong-clock', neededMs <= 2 * errorMs(writtenMs, violation.atMs)) ||
         isExempt('corrupt-record', isCorrupt(violation))
       );
     };

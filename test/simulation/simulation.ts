@@ -8,7 +8,7 @@ import { checkoutOfRelease, type Release, releaseCommits, untaggedReleases } fro
 import { checkRun } from '../checkers/all-checkers.ts';
 import { levelOfAnyNumber } from '../checkers/copies-left.ts';
 import { takeUses, withExemptions } from '../checkers/exemptions.ts';
-import type { KeyHistory, RunHistory, Violation } from '../checkers/history.ts';
+import type { ClockMajority, KeyHistory, RunHistory, Violation } from '../checkers/history.ts';
 import { linearizableKeys } from '../checkers/linearizable-keys.ts';
 import { resourcesAtRest } from '../checkers/resources-at-rest.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
@@ -118,6 +118,7 @@ class Simulation {
   readonly #violations: Violation[] = [];
   #healedMs = Number.POSITIVE_INFINITY;
   #clockErrorMs: number | undefined;
+  #clockMajority: ClockMajority = { errorMs: 0, lapses: [] };
   #history: RunHistory | undefined;
   #users: Users | undefined;
   #lockCounts: SeedResult['counts']['locks'];
@@ -209,6 +210,7 @@ class Simulation {
     cluster.acknowledgements.faultsOver();
     this.#healedMs = this.#time.nowMs;
     this.#clockErrorMs = cluster.clockErrorMsMax;
+    this.#clockMajority = cluster.clockMajority;
     cluster.forgetClockErrors();
     if (this.#operators.length > 0) await this.#endChanges();
     if (this.#plan.faults.some(({ kind }) => kind === 'move')) await this.#checkAddresses();
@@ -552,11 +554,13 @@ class Simulation {
       healedMs: this.#healedMs,
       endedMs: this.#time.nowMs,
       omniscient: true,
+      hasOlderNodes: this.#mixesReleases,
       ...(this.#clockErrorMs !== undefined && {
         wallClocks: {
           microsAtZero: epochMicros,
           errorMsMax: Math.max(this.#clockErrorMs, this.#cluster.clockErrorMsMax),
           errorMsAfterHeal: this.#cluster.clockErrorMsMax,
+          majority: this.#clockMajority,
         },
       }),
     };

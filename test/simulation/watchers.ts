@@ -3,6 +3,7 @@
 import { KeyRange } from '../../src/gen/kindred/v1/types.ts';
 import type { WatchRequest } from '../../src/gen/kindred/v1/watch.ts';
 import type { RunHistory, Violation } from '../checkers/history.ts';
+import { timeErrorMs } from '../checkers/time-error.ts';
 import {
   noWatchCounts,
   type WatchBounds,
@@ -177,11 +178,11 @@ export class Watchers {
       if (difference !== undefined) watched.missed(difference.key, difference.text, time.nowMs);
     await this.stop();
     const writes = keys.flatMap(({ attempts }) => attempts.filter((attempt) => attempt.kind === 'write'));
-    const skewMs = 2 * (wallClocks?.errorMsMax ?? 0);
+    const errorMs = wallClocks && timeErrorMs.bind(undefined, wallClocks);
     const { corruptions } = this.#deps.cluster;
     const repairedMs = corruptions?.repairedMs.bind(corruptions);
     const wrong = this.#watchers.flatMap(({ watched }) =>
-      watched.proven(memoryLosses, writes, skewMs, repairedMs),
+      watched.proven(memoryLosses, writes, errorMs, repairedMs),
     );
     return [...wrong, ...this.#late];
   }

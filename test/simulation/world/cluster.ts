@@ -8,6 +8,7 @@ import { loadHash64 } from '../../../src/env/xxhash.ts';
 import { mayBeCollected } from '../../checkers/collected.ts';
 import type {
   Attempt,
+  ClockMajority,
   KeyHistory,
   MortalRecord,
   ReplicaState,
@@ -34,6 +35,7 @@ import {
 } from './acknowledgement-observer.ts';
 import { CacheObserver } from './cache-observer.ts';
 import { ClientConnection, type SimulatedClient } from './client-connection.ts';
+import { ClockObserver } from './clock-observer.ts';
 import { CollectionObserver, heldLongEnoughMs, hybridAheadMs } from './collection-observer.ts';
 import { CorruptionObserver } from './corruption-observer.ts';
 import { allOf, DiskObserver, deadSinceMicros, replicaState } from './disk-observer.ts';
@@ -121,6 +123,7 @@ export class Cluster {
   readonly lackingContext: Set<number> = new Set();
   readonly #touches: WriteAttempt[] = [];
   readonly #graceMs: number | undefined;
+  readonly #clocks = new ClockObserver(() => this.#nowMs);
   #clockErrorMsEver = 0;
   /** When the current joint phase began. */
   #togetherMs = 0;
@@ -201,7 +204,10 @@ export class Cluster {
               if (!this.faults.quarantine(id))
                 onBug(id, 'was rejected as a copy, although its disk was never restored');
             },
-            onServing: (node, mapVersion) => this.maps.serves(node, mapVersion),
+            onServing: (node, mapVersion) => {
+              this.maps.serves(node, mapVersion);
+              this.#clocks.serves(this.#process(node));
+            },
             onServed: (node, mapVersion) => this.maps.served(node, mapVersion),
           },
           {
@@ -440,6 +446,10 @@ export class Cluster {
   get clockErrorMsMax(): number {
     // Clocks have millisecond resolution.
     return Math.max(...[...this.#processes.values()].map(({ clock }) => clock.errorMicrosMax / 1000)) + 1;
+  }
+
+  get clockMajority(): ClockMajority {
+    return this.#clocks.majority([...this.#processes.values()]);
   }
 
   forgetClockErrors(): void {
