@@ -46,6 +46,7 @@ export class ClusterTime {
   #wasSmall = false;
   #tally: Tally | undefined;
   #wallMicros = Number.NaN;
+  #computedAtMs = 0;
   #nowMicros = 0;
 
   /** Clocks that no majority can decide between may differ by `toleranceMicros`. */
@@ -54,10 +55,12 @@ export class ClusterTime {
     this.#toleranceMicros = toleranceMicros;
   }
 
-  /** Returns microseconds since 1970. Like a wall clock, the result can go back. It is computed once per tick of the wall clock. */
+  /** Returns microseconds since 1970. Like a wall clock, the result can go back. It is computed about once per millisecond. */
   nowMicros(): number {
     const wallMicros = this.#clocks.wallMicros();
-    if (wallMicros !== this.#wallMicros) this.#compute(wallMicros);
+    const nowMs = this.#clocks.monotonicMs();
+    // A stopped wall clock must not stop the cluster's time.
+    if (wallMicros !== this.#wallMicros || nowMs - this.#computedAtMs >= 1) this.#compute(wallMicros, nowMs);
     return this.#nowMicros;
   }
 
@@ -81,8 +84,9 @@ export class ClusterTime {
     this.#wallMicros = Number.NaN;
   }
 
-  #compute(wallMicros: number): void {
+  #compute(wallMicros: number, nowMs: number): void {
     this.#wallMicros = wallMicros;
+    this.#computedAtMs = nowMs;
     if (this.#voters.machines.size < 2 || this.#votes.size === 0) {
       this.#nowMicros = wallMicros;
       // A node that has been alone since it started trusts its clock, so that it can still serve the weak levels.
@@ -91,7 +95,7 @@ export class ClusterTime {
     }
     this.#tally ??= tallyOf([...this.#votes.values()]);
     const { majority, half } = this.#tally;
-    const baseMicros = this.#clocks.monotonicMs() * 1_000;
+    const baseMicros = nowMs * 1_000;
     const own = wallMicros - baseMicros;
     const tolerance = this.#toleranceMicros;
     const median = Math.min(Math.max(own, majority.earliestMicros), majority.latestMicros);

@@ -47,6 +47,15 @@ test('a node that is cut off keeps the time of the majority', async () => {
   expect(await cluster.get('n3', 'k', at('one'))).toEqual(['v']);
 });
 
+test('values expire on a node that is cut off after its wall clock has stopped', async () => {
+  cluster = await SimulatedCluster.start();
+  await cluster.put('n1', 'k', 'v', { ...ttl(30), ...at('all') });
+  await cluster.cut('n3');
+  cluster.node('n3').process.clock.stall();
+  await cluster.advance(31_000);
+  expect(await cluster.get('n3', 'k', at('one'))).toEqual([]);
+});
+
 test('a node that starts with a wrong clock and reaches only one peer rejects what depends on the time', async () => {
   cluster = await SimulatedCluster.start({ buckets });
   await cluster.put('n1', 'session', 'v', { ...ttl(600), ...at('all') });
