@@ -767,7 +767,8 @@ export const settings = z.strictObject({
   clock: section({
     /**
      * How far a peer's clock can be ahead of this node's clock. Beyond this limit, the node reports the skew and doesn't advance its
-     * own clock to match. If clocks differ by more and no majority can decide between them, calls that depend on a TTL fail.
+     * own clock to match. If clocks differ by more and no majority can decide between them, calls that depend on a TTL fail. In a
+     * cluster of one or two machines, each node uses its own clock instead.
      */
     ahead_ms_max: integer(1, hourMs).default(10_000),
   }),

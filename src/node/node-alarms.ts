@@ -99,13 +99,14 @@ function peerAlarms(
         remedy: `Check whether ${peer} is short of CPU or memory, and whether the network to it drops packets.`,
       });
     }
-    const aheadMs = Math.abs(clockOffsetMicros ?? 0) / 1000;
-    if (aheadMs > config.clock.aheadMsMax) {
+    const aheadMs = (clockOffsetMicros ?? 0) / 1000;
+    if (Math.abs(aheadMs) > config.clock.aheadMsMax) {
+      const skew = `${Math.round(Math.abs(aheadMs))} ms ${aheadMs > 0 ? 'ahead of' : 'behind'}`;
       alarms.push({
         peer,
-        summary: `the clock of ${peer} differs from this node's by ${Math.round(aheadMs)} ms: synchronize both with NTP`,
-        problem: `The clocks of ${config.node} and ${peer} differ by ${Math.round(aheadMs)} ms.`,
-        remedy: 'Synchronize both clocks with NTP.',
+        summary: `the clock of ${peer} is ${skew} this node's: check NTP on both`,
+        problem: `The clock of ${peer} is ${skew} the clock of ${config.node}.`,
+        remedy: 'Correct the clock that differs from most others, and keep it in sync with NTP.',
       });
     }
   }

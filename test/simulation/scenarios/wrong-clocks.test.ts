@@ -39,6 +39,13 @@ test.each([hourMicros, -hourMicros])(
   },
 );
 
+test('the alarms say which clock is ahead', async () => {
+  cluster = await SimulatedCluster.start();
+  await jump(hourMicros, 'n3');
+  expect(cluster.node('n1').alarms).toMatch(/the clock of n3 is \d+ ms ahead of this node's/);
+  expect(cluster.node('n3').alarms).toMatch(/the clock of n1 is \d+ ms behind this node's/);
+});
+
 test('a node that is cut off keeps the time of the majority', async () => {
   cluster = await SimulatedCluster.start();
   await jump(hourMicros, 'n3');
