@@ -68,7 +68,7 @@ export type Failure =
       readonly problem: string;
       readonly remedy?: 'use-linearizable-bucket';
     }
-  | { readonly kind: 'bucket-unknown'; readonly bucket: string }
+  | { readonly kind: 'bucket-unknown'; readonly bucket: string; readonly endsWatch?: true }
   /** Too few replicas are up. This is detected before any request is sent. */
   | {
       readonly kind: 'not-enough-replicas';

@@ -73,7 +73,9 @@ const statuses: {
     notApplied(
       status.NOT_FOUND,
       ErrorReason.ERROR_REASON_BUCKET_UNKNOWN,
-      `no bucket "${failure.bucket}": call ListBuckets to see the existing buckets, or create it with \`kindred bucket create ${shellWord(failure.bucket)}\` (for locks and conditions, add --set conflict_policy=linearizable)`,
+      failure.endsWatch
+        ? `bucket "${failure.bucket}" was deleted, so the watch has ended`
+        : `no bucket "${failure.bucket}": call ListBuckets to see the existing buckets, or create it with \`kindred bucket create ${shellWord(failure.bucket)}\` (for locks and conditions, add --set conflict_policy=linearizable)`,
     ),
   'not-enough-replicas': (failure) =>
     notApplied(
@@ -182,7 +184,7 @@ const statuses: {
     notApplied(
       status.UNAVAILABLE,
       ErrorReason.ERROR_REASON_NODE_DRAINING,
-      "the node can't tell which values have expired, because no majority of the clocks confirms its time; the request was not executed. Retry, or use another node. If this lasts, synchronize the clocks with NTP",
+      "the node can't tell which values have expired, because no majority of the clocks confirms its time; the request was not executed. Retry, or use another node. If this lasts, start the nodes that are down, or correct the clock that `kindred status` reports",
     ),
   unauthenticated: ({ problem }) =>
     notApplied(status.UNAUTHENTICATED, ErrorReason.ERROR_REASON_UNSPECIFIED, problem),

@@ -103,7 +103,8 @@ export class WatchRun implements RunningWatch, QueuedStart, NameRange {
 
   #beginRound(): Promise<void> {
     const { plans } = this;
-    if (!plans.hasBucket) throw new OperationError({ kind: 'bucket-unknown', bucket: plans.bucket });
+    if (!plans.hasBucket)
+      throw new OperationError({ kind: 'bucket-unknown', bucket: plans.bucket, endsWatch: true });
     const left = this.#point;
     // A client that requested the existing keys must start over if it has not received all of them.
     const isWhole = left?.isSynced === true || !this.isCurrentWanted;

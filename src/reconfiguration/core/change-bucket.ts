@@ -38,7 +38,7 @@ export function addBucket(map: ClusterMap, bucket: Bucket): BucketChange {
     return rejected('state', `bucket ${bucket.name} already exists`);
   }
   if (map.deleted?.some(({ name, isGone }) => name === bucket.name && !isGone) === true) {
-    const reason = `bucket ${bucket.name} was deleted, and members are still removing its keys; try again when "cluster status" no longer lists it`;
+    const reason = `bucket ${bucket.name} was deleted, and members are still removing its keys; try again when "kindred cluster status" no longer lists it`;
     return rejected('state', reason);
   }
   const count = map.present.buckets.length;
@@ -76,7 +76,7 @@ function newBucketProblem(map: ClusterMap, bucket: Bucket): string | undefined {
   const problem = regionCopiesProblem(bucket, targetOf(map).members);
   if (problem !== undefined || arrangements.every(({ members }) => !regionCopiesProblem(bucket, members)))
     return problem;
-  return `the copies ${regionCopiesText(bucket.copies)} need members that are still being added; try again when "cluster status" shows no change in progress`;
+  return `the copies ${regionCopiesText(bucket.copies)} need members that are still being added; try again when "kindred cluster status" shows no change in progress`;
 }
 
 /** Returns true if the map has a bucket with this name and exactly these settings. */
@@ -102,7 +102,7 @@ export function changeBucket(map: ClusterMap, name: string, wanted: BucketSettin
   }
   if (change !== undefined && change.step !== 'copy') {
     const reason =
-      'a membership change is finishing; try again when "cluster status" shows no change in progress';
+      'a membership change is finishing; try again when "kindred cluster status" shows no change in progress';
     return rejected('state', reason);
   }
   const problem = hasRegions(map)

@@ -103,7 +103,7 @@ function planned(map: ClusterMap, request: ChangeRequest, hash: Hash64): Plan {
   const { present, change } = map;
   if (change !== undefined && change.step !== 'copy') {
     throw new PlanRejected(
-      'a membership change is finishing; plan the next one when "cluster status" shows no change in progress',
+      'a membership change is finishing; plan the next one when "kindred cluster status" shows no change in progress',
       'state',
     );
   }

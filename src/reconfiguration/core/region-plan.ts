@@ -43,7 +43,7 @@ export function namedArrangement(map: ClusterMap, region: string): Arrangement {
   if (!regionNamePattern.test(region))
     throw new PlanRejected(`invalid region name ${JSON.stringify(region)}: it must be ${regionNameRule}`);
   if (map.change !== undefined) {
-    const reason = 'a change is in progress; name the region when "cluster status" shows none';
+    const reason = 'a change is in progress; name the region when "kindred cluster status" shows none';
     throw new PlanRejected(reason, 'state');
   }
   return {

@@ -86,6 +86,14 @@ test('rejects invalid requests and names the field', async () => {
   await expect(watch('n1', { ...shop, resumeToken: Buffer.from('x') })).rejects.toThrow('resume_token');
 });
 
+test('a watch says that its bucket was deleted', async () => {
+  const { admin } = cluster.node('n1');
+  await admin.createBucket({ name: 'brief' });
+  const open = await watch('n1', rangeOf('brief'));
+  await admin.deleteBucket({ name: 'brief' });
+  await expect(open.readUntil(() => false)).rejects.toThrow('bucket "brief" was deleted');
+});
+
 test('a watch that cannot resume reports a gap and then all current values', async () => {
   await writeKeys('last');
   const request = { ...rangeOf('last', 'k1'), includeCurrent: true };
