@@ -3,7 +3,14 @@
 import { shellWord } from '../core/shell-words.ts';
 import { defaultUnit, isTimeName, unitInName } from './expiry-name.ts';
 import type { Field } from './row.ts';
-import { DATE_ORDERS, isTtlUnit, readExpirationTime, readTtl, textOf } from './row-expiry.ts';
+import {
+  DATE_ORDERS,
+  type ExpiryFormat,
+  isTtlUnit,
+  readExpirationTime,
+  readTtl,
+  textOf,
+} from './row-expiry.ts';
 
 export interface NamedField {
   readonly name: string;
@@ -11,6 +18,7 @@ export interface NamedField {
 }
 
 const yearMs = 365.25 * 86_400_000;
+const timeSpelling = 'like 2030-01-31T12:00:00Z or as a Unix time with all its digits';
 const compactDate = /^20\d\d(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])$/;
 /** Spreadsheets and awk show a large number with at most six digits. */
 export const roundedNumber: RegExp = /^-?\d([.,]\d{1,5})?E\+(09|[1-9]\d)$/i;
@@ -21,7 +29,24 @@ export function readingAdvice(named: NamedField, nowMs: number): string | undefi
 }
 
 export function rewritingAdvice(name: string): string {
-  return `If it is an expiration time, write it like 2030-01-31T12:00:00Z or as a Unix time with all its digits, and use --expiry-field ${shellWord(name)}`;
+  return `If it is an expiration time, write it ${timeSpelling}, and use --expiry-field ${shellWord(name)}`;
+}
+
+/** Says what to do about a value that the chosen options can't read. */
+export function badValueAdvice(named: NamedField, isTtl: boolean, nowMs: number): string {
+  const spelling = isTtl ? 'a TTL like 3600 or 1.5' : `a valid time ${timeSpelling}`;
+  return readingAdvice(named, nowMs) ?? `Write ${spelling}, or leave it empty for no expiry`;
+}
+
+/** Lists the possible causes of a TTL that is too large. It recommends a unit only if the name suggests one. */
+export function largeTtlAdvice(named: NamedField, nowMs: number): string {
+  const unitAdvice = unitInName(named.name) && ttlAdvice(named);
+  const sentences = [
+    timeAdvice(named, nowMs),
+    unitAdvice ?? 'If it has another unit, specify that unit with --expiry-format',
+    'For no expiry, leave it empty',
+  ];
+  return sentences.filter((sentence) => sentence !== undefined).join('. ');
 }
 
 function ttlAdvice(named: NamedField): string | undefined {
@@ -62,20 +87,31 @@ export function meansNever(field: Field, nowMs: number): boolean {
 }
 
 /**
- * Doubts the meaning of a whole column, given its first value with an expiry. It applies if the user specified no format.
+ * Doubts the meaning of a whole column, given its first value with an expiry.
  * Like `valueDoubt`, it returns text that completes the phrase "the value, which".
  */
-export function columnDoubt(named: NamedField, isTtl: boolean, nowMs: number): string | undefined {
+export function columnDoubt(
+  named: NamedField,
+  isTtl: boolean,
+  format: ExpiryFormat | undefined,
+  nowMs: number,
+): string | undefined {
   const { name, field } = named;
   const unit = unitInName(name);
   if (!isTtl) {
+    if (format !== undefined) return undefined;
     // 30 days in milliseconds are also a Unix time in 2052.
     const advice = unit !== undefined && !isTimeName(name) && ttlAdvice(named);
     return advice ? `is read as a Unix time, although the name suggests a TTL. ${advice}` : undefined;
   }
-  const read = `is read as ${defaultUnit(name)}`;
-  if (unit !== undefined && unit !== defaultUnit(name))
-    return `${read}, although the name suggests ${unit}. ${readingAdvice(named, nowMs) ?? rewritingAdvice(name)}`;
+  const used = format ?? defaultUnit(name);
+  const read = `is read as ${used}`;
+  // The advice for months and years is to convert them to days.
+  const isConverted = !isTtlUnit(unit) && used === 'days';
+  if (unit !== undefined && unit !== used && !isConverted)
+    return `${read}, although the name suggests ${unit}. ${readingAdvice(named, nowMs) ?? 'Check the lifetimes in the summary'}`;
+  // An explicit unit confirms that the value is a TTL.
+  if (format !== undefined) return undefined;
   const time = readExpirationTime(field, nowMs);
   // A whole number of minutes is more likely to be a TTL.
   if (time.kind === 'time' && Math.abs(time.ms - nowMs) < 5 * yearMs && Number(textOf(field)) % 60_000 !== 0)

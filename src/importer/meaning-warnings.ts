@@ -32,8 +32,9 @@ export class MeaningWarnings {
   /** The field that an option names as the expiry, until a row has it. */
   #unseenField: string | undefined;
   readonly #isTtl: boolean;
-  /** True if the user specified the format of the expiry field, or its first value has been checked. */
-  #isColumnChecked: boolean;
+  readonly #expiryFormat: MappingOptions['expiryFormat'];
+  /** True once the first value of the expiry field has been checked. */
+  #isColumnChecked = false;
   readonly #doubts = new Set<string>();
   #hasLostExpiry = false;
   #hasGuessedZone = false;
@@ -46,7 +47,7 @@ export class MeaningWarnings {
   constructor({ expiryField, ttlField, expiryFormat }: MappingOptions, nowMs: number, note: Note) {
     this.#unseenField = expiryField ?? ttlField;
     this.#isTtl = ttlField !== undefined;
-    this.#isColumnChecked = expiryFormat !== undefined;
+    this.#expiryFormat = expiryFormat;
     this.#nowMs = nowMs;
     this.#note = note;
   }
@@ -94,7 +95,7 @@ export class MeaningWarnings {
     const hasExpiry = (expiresMs ?? ttlMs) !== undefined;
     if (hasExpiry && !this.#isColumnChecked) {
       this.#isColumnChecked = true;
-      this.#doubt(source, line, named, columnDoubt(named, this.#isTtl, this.#nowMs));
+      this.#doubt(source, line, named, columnDoubt(named, this.#isTtl, this.#expiryFormat, this.#nowMs));
     }
     this.#doubt(source, line, named, valueDoubt(named.field, this.#isTtl, hasExpiry, this.#nowMs));
   }

@@ -51,6 +51,15 @@ test.each([
 
 test.each<[string, string, Options, object, string]>([
   ['ttl_days', '3', { ttlField: 'ttl_days' }, { ttlMs: 3000 }, '--ttl-field ttl_days --expiry-format days'],
+  ['ttl_days', '3', { ttlField: 'ttl_days', expiryFormat: 'seconds' }, { ttlMs: 3000 }, 'suggests days'],
+  [
+    'ttl_ms',
+    '3',
+    { ttlField: 'ttl_ms', expiryFormat: 'hours' },
+    { ttlMs: 3 * hourMs },
+    'format milliseconds',
+  ],
+  ['ttl_days', '86400', { ttlField: 'ttl_days' }, { ttlMs: dayMs }, 'Check the lifetimes'],
   ['TTLMillis', '3', { ttlField: 'ttlmillis' }, { ttlMs: 3000 }, '--expiry-format milliseconds'],
   ['ttl_months', '3', { ttlField: 'ttl_months' }, { ttlMs: 3000 }, 'convert the numbers to days'],
   ['pttl', '1896091200', { ttlField: 'pttl' }, { ttlMs: 1_896_091_200 }, 'use --expiry-field pttl'],
@@ -81,7 +90,8 @@ test('a rounded time in JSON gets a warning', async () => {
 });
 
 test.each<[string, Options]>([
-  ['id,ttl_days\na,3', { ttlField: 'ttl_days', expiryFormat: 'seconds' }],
+  ['id,ttl\na,20300131', { ttlField: 'ttl', expiryFormat: 'seconds' }],
+  ['id,ttl_months\na,90', { ttlField: 'ttl_months', expiryFormat: 'days' }],
   ['id,pttl\na,1814400000\nb,1814399123', { ttlField: 'pttl' }],
   ['id,ttl\na,-1\nb,\nc,1.5', { ttlField: 'ttl' }],
   ['id,ttl_seconds\na,1896091200', { expiryField: 'ttl_seconds' }],
@@ -127,6 +137,44 @@ test.each<[string, Options, string]>([
 ])('the cell %s is a bad row with %j', async (cell, options, cause) => {
   expect((await read(`id,n\na,${cell}`, options)).bad).toEqual([expect.stringContaining(cause)]);
 });
+
+test.each(['2030-02-30', '30/02/2030', 'soon'])(
+  'the advice for the time %s repeats no option',
+  async (cell) => {
+    const { bad } = await read(`id,n\na,${cell}`, { expiryField: 'n', expiryFormat: 'day-first' });
+    expect(bad).toEqual([expect.stringMatching(/^(?!.*--).*Write a valid time/)]);
+  },
+);
+
+test.each<[string, string, Options['expiryFormat'], RegExp]>([
+  [
+    'n',
+    '40000',
+    'days',
+    /at most 100 years\)\. If it has another unit, .*--expiry-format\. .*leave it empty$/,
+  ],
+  [
+    'n',
+    '2592000000',
+    undefined,
+    /at most about 31 years\)\. .*use --expiry-field n\. If it has another unit/,
+  ],
+  [
+    'ttl_ns',
+    '3600000000000',
+    undefined,
+    /use --ttl-field ttl_ns --expiry-format nanoseconds\. For no expiry/,
+  ],
+])(
+  '%s = %s is too large in the format %s, and gets the limit and the remedies',
+  async (name, cell, expiryFormat, text) => {
+    const { bad } = await read(`id,${name}\na,${cell}`, {
+      ttlField: name,
+      ...(expiryFormat && { expiryFormat }),
+    });
+    expect(bad).toEqual([expect.stringMatching(text)]);
+  },
+);
 
 test.each([
   ['--expiry-format days', '--ttl-field'],

@@ -13,7 +13,7 @@ export type RowExpiry =
   | { readonly kind: 'time'; readonly ms: number; readonly lacksZone: boolean }
   | { readonly kind: 'ttl'; readonly ms: number }
   /** `reason` completes the phrase "the value, which". */
-  | { readonly kind: 'invalid'; readonly reason: string };
+  | { readonly kind: 'invalid'; readonly reason: string; readonly isTooLarge?: true };
 
 const unitMs: Readonly<Record<TtlUnit, number>> = {
   nanoseconds: 1e-6,
@@ -66,8 +66,14 @@ export function readTtl(field: Field, name: string, format?: ExpiryFormat): RowE
   if (!(exactMs > 0)) return invalid(`is not a number of ${unit}`);
   const ms = format === undefined ? Math.ceil(exactMs) : Math.max(1, Math.round(exactMs));
   // In seconds or a smaller unit, a larger number is probably a Unix time.
-  const fits = unitMs[unit] > 1000 ? ms <= centuryMs : ms < unixSecondsMin * 1000;
-  return fits ? { kind: 'ttl', ms } : invalid(`is too large for a TTL in ${unit}`);
+  const msMax = unitMs[unit] > 1000 ? centuryMs : unixSecondsMin * 1000 - 1;
+  if (ms <= msMax) return { kind: 'ttl', ms };
+  const limit = unitMs[unit] > 1000 ? '100 years' : 'about 31 years';
+  return {
+    kind: 'invalid',
+    reason: `is too large for a TTL in ${unit} (at most ${limit})`,
+    isTooLarge: true,
+  };
 }
 
 export function textOf({ text }: Field): string {

@@ -7,7 +7,7 @@ import { grouped } from '../core/failure.ts';
 import { shellWord } from '../core/shell-words.ts';
 import { decodeText } from '../toolkit/output/bytes-text.ts';
 import { UsageError } from '../toolkit/output/terminal.ts';
-import { type NamedField, readingAdvice, rewritingAdvice } from './expiry-advice.ts';
+import { badValueAdvice, largeTtlAdvice, type NamedField } from './expiry-advice.ts';
 import { isExpiryName } from './expiry-name.ts';
 import { membersOf } from './json-text.ts';
 import { decimalOf, type Padding, padded, paddedField, placeholderText, widened } from './padded-number.ts';
@@ -67,7 +67,6 @@ const plainGroup = 'keyGroup';
 const placeholder = /\{([^{}]+)\}/;
 /** Matches an ID in MongoDB Extended JSON, as `mongoexport` writes it. */
 const mongoId = /^\{"\$(?:oid|uuid|numberInt|numberLong)":"([\w-]+)"\}$/;
-const ttlSpelling = 'Write a TTL like 3600 or 1.5, or leave it empty for no expiry';
 const keyBytesMax = 1024;
 const groupBytesMax = 255;
 
@@ -273,7 +272,7 @@ export class RowMapping {
     const isTtl = ttlField !== undefined;
     const expiry = isTtl ? readTtl(field, name, format) : readExpirationTime(field, nowMs, format);
     if (expiry.kind !== 'invalid') return expiry;
-    const advice = readingAdvice(named, nowMs) ?? (isTtl ? ttlSpelling : rewritingAdvice(name));
+    const advice = expiry.isTooLarge ? largeTtlAdvice(named, nowMs) : badValueAdvice(named, isTtl, nowMs);
     throw invalidField(name, field.text, `${expiry.reason}. ${advice}`);
   }
 
