@@ -60,6 +60,17 @@ test('every command lists its own options first and the connection options last'
   expect(lines.findIndex((line) => line.startsWith('  --ttl'))).toBeLessThan(15);
 });
 
+test('the help of import lists every option, in blocks of at most 12', async () => {
+  const command = (await idleProgram('import')).commands.get('import');
+  const blocks = helpOf(command)
+    .split('\n\n')
+    .map((block) => block.match(/^ {2}-/gm)?.length ?? 0);
+  expect(Math.max(...blocks)).toBeLessThanOrEqual(12);
+  expect(blocks.reduce((sum, count) => sum + count)).toBe(
+    command?.createHelp().visibleOptions(command).length,
+  );
+});
+
 test.each(Object.entries(examples))('the help of %s shows examples that parse', async (path, lines) => {
   for (const line of lines) {
     const { program, commands, ran } = await idleProgram(path.split(' ')[0]);

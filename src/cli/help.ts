@@ -6,6 +6,17 @@ import { examples } from './help-examples.ts';
 /** Commander's heading for the options that belong to no shared group. */
 export const OWN_OPTIONS = 'Options:';
 
+/** Commander's own headings aren't used for these options, because they mark the options that several commands share. */
+const ownHeadings = new WeakMap<Command | Option, string>();
+
+/** Adds options that the help lists under `heading`, between the command's other options and the shared ones. */
+export function addOwnOptions(command: Command, heading: string, options: readonly Option[]): void {
+  for (const option of options) {
+    command.addOption(option);
+    ownHeadings.set(option, heading);
+  }
+}
+
 /** Lists the top-level commands in the order of `names`. */
 export function helpLayout(names: readonly string[]): HelpConfiguration {
   const rank = (command: Command): number =>
@@ -22,8 +33,9 @@ export function helpLayout(names: readonly string[]): HelpConfiguration {
       const own = groups.get(OWN_OPTIONS);
       if (own === undefined) return groups;
       groups.delete(OWN_OPTIONS);
+      const ownGroups = Map.groupBy(own, (option) => ownHeadings.get(option) ?? OWN_OPTIONS);
       // Shared options are declared from the most general group to the most specific one.
-      return new Map([[OWN_OPTIONS, own], ...[...groups].reverse()]);
+      return new Map([...ownGroups, ...[...groups].reverse()]);
     },
   };
 }

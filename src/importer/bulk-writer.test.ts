@@ -134,6 +134,15 @@ test("the lifetimes cover the written rows, by the cluster's time and the bucket
   });
 });
 
+test('after Ctrl-C, an import starts no new block, and resumes right after the rows that it wrote', {
+  tags: 'gate',
+}, async () => {
+  onPut = (count) => void (count === 1 && process.emit('SIGINT'));
+  const { code, json } = await runCommandLine(endpoint, ['import', '--json'], { input: rows(40_000) });
+  expect(puts.length).toBeLessThan(8000);
+  expect([code, json()]).toMatchObject([1, { imported: puts.length, done: puts.length }]);
+});
+
 test('Ctrl-C stops an import, and the printed --skip resumes it without losing a row', {
   tags: 'gate',
 }, async () => {

@@ -91,7 +91,7 @@ export class BulkWriter {
   readonly #running: Promise<void>;
   /** The last unfinished write of each key. */
   readonly #lastOfKey = new RenewedMap<string, Write>();
-  readonly #ready = new WriteQueue<Write>();
+  readonly #ready = new WriteQueue<Write>(() => performance.now());
   #open = 0;
   #openBytes = 0;
   #inDoubt = 0;
@@ -163,6 +163,14 @@ export class BulkWriter {
     this.stop();
     await this.#running;
     if (this.#failure !== undefined) throw this.#failure;
+  }
+
+  /** Drops the writes whose block hasn't started. Once the others finish, the import can resume right after them. */
+  dropLaterBlocks(): void {
+    for (const first of this.#ready.takeLaterBlocks())
+      for (let write: Write | undefined = first; write !== undefined; write = write.next)
+        this.#release(write);
+    this.#events.emit('change');
   }
 
   /** Stops sending new writes. The writer stops once the writes in flight have completed. */
@@ -300,9 +308,13 @@ export class BulkWriter {
     write.isReading = write.requestId === undefined;
   }
 
-  #end(write: Write, outcome: WriteOutcome): void {
+  #release({ entry }: Write): void {
     this.#open--;
-    this.#openBytes -= write.entry.key.length + write.entry.data.length;
+    this.#openBytes -= entry.key.length + entry.data.length;
+  }
+
+  #end(write: Write, outcome: WriteOutcome): void {
+    this.#release(write);
     if (write.isInDoubt) this.#inDoubt--;
     if (write.next === undefined) this.#lastOfKey.delete(write.name);
     else this.#ready.addFirst(write.next);

@@ -17,6 +17,7 @@ import { UsageError } from '../toolkit/output/terminal.ts';
 import type { CommandRun } from '../toolkit/run-command.ts';
 import type { Input } from './input-text.ts';
 import { type LifetimeTotals, lifetimesText, noLifetimes } from './lifetimes.ts';
+import { pipedBytes } from './piped-input.ts';
 import { withLifetimes } from './record-lifetimes.ts';
 import type { ImportFlags } from './row-options.ts';
 
@@ -26,12 +27,12 @@ export async function importRecords(
   files: readonly string[],
   piped: Input | undefined,
 ): Promise<number> {
-  const { client, flags, terminal } = run;
+  const { client, flags } = run;
   const { incomplete = false, skip = 0, bucket } = flags;
   // Validate files before sending anything. Piped input can only be validated as it is imported.
   if (!incomplete) for (const file of files) await checkFile(file);
   const stdinLines = () =>
-    linesOf(piped === undefined ? terminal.stdin : Readable.from(piped.chunks), 'standard input');
+    linesOf(piped === undefined ? pipedBytes(run) : Readable.from(piped.chunks), 'standard input');
   const sources =
     files.length > 0
       ? files.map((file) => ({ name: `${file}, `, lines: fileLines(file) }))
@@ -54,13 +55,14 @@ export async function importRecords(
   try {
     await importRun.run();
   } catch (error) {
-    if (!(error instanceof IncompleteExport)) {
+    const isPipeInterrupted = interrupted.aborted && error instanceof UsageError && files.length === 0;
+    if (error instanceof IncompleteExport) problem = error.message;
+    else if (!isPipeInterrupted) {
       // Report rejected records now, because a resumed import skips them. With --json, they are listed in the error output.
       printTotals(run, totals, lifetimes);
       printResumeCommand(run, totals, files);
       throw error;
     }
-    problem = error.message;
   }
   run.print({ ...totals, ...lifetimes, problem }, () => printTotals(run, totals, lifetimes));
   if (problem !== null) run.note(`the export is incomplete: ${problem}`);

@@ -40,10 +40,11 @@ const badRowsShown = 20;
 const previewRows = 3;
 const valueBytesMax = 1024 * 1024;
 /**
- * After Ctrl-C, how long to keep sending the rows that were already read. The import then waits up to this long again for the
+ * After Ctrl-C, how long to keep sending the current block of rows. The import then waits up to this long again for the
  * writes in flight to complete.
  */
 const drainMsMax = 3_000;
+const progressEveryMs = 250;
 
 /** Returns the exit code. Throws UsageError and CallFailure. */
 export async function importRows(command: CommandRun<ImportFlags>, sources: RowSources): Promise<number> {
@@ -64,6 +65,11 @@ export async function importRows(command: CommandRun<ImportFlags>, sources: RowS
   };
   const signal = AbortSignal.any([interrupted, ...(writer === undefined ? [] : [writer.stopped])]);
   const startedMs = performance.now();
+  let current: Input | undefined;
+  const showProgress = (): void => {
+    const input = current;
+    if (input !== undefined) progress.show(() => progressText(input, run, performance.now() - startedMs));
+  };
   const run: RowImport = new RowImport(writer, {
     format: flags.format,
     read: {
@@ -91,7 +97,10 @@ export async function importRows(command: CommandRun<ImportFlags>, sources: RowS
         `${keyText(entry)} = ${previewValue(entry.data, previewLength(terminal, 200))}${expiryText(entry)}\n`,
       );
     },
-    onProgress: (input) => progress.show(() => progressText(input, run, performance.now() - startedMs)),
+    onProgress: (input) => {
+      current = input;
+      showProgress();
+    },
   });
   const { totals } = run;
   const result = (): object => ({ bucket, dryRun, ...totals, ...run.lifetimes, failures, notes });
@@ -105,11 +114,14 @@ export async function importRows(command: CommandRun<ImportFlags>, sources: RowS
   let drain: NodeJS.Timeout | undefined;
   interrupted.addEventListener('abort', () => {
     if (!dryRun) command.note('finishing the writes in flight; press Ctrl-C again to quit now');
+    writer?.dropLaterBlocks();
     drain = setTimeout(() => {
       writer?.stopSending();
       drain = setTimeout(() => writer?.stop(), drainMsMax);
     }, drainMsMax);
   });
+  // Writes also complete while the import waits for a pipe or for its last rows.
+  const ticker = setInterval(showProgress, progressEveryMs);
   let error: unknown;
   await readAll(run, sources, flags, signal).catch((thrown: unknown) => {
     error = thrown;
@@ -118,6 +130,7 @@ export async function importRows(command: CommandRun<ImportFlags>, sources: RowS
     error = thrown;
   });
   clearTimeout(drain);
+  clearInterval(ticker);
   run.updateDone();
 
   if (error !== undefined && totals.imported + totals.kept + totals.failed === 0 && !hasWritten())

@@ -1,4 +1,4 @@
-import { type Command, InvalidArgumentError, Option } from 'commander';
+import { InvalidArgumentError, Option } from 'commander';
 import { type ConnectionFlags, parseCount } from '../toolkit/client/request-options.ts';
 import { UsageError } from '../toolkit/output/terminal.ts';
 import { TTL_UNITS } from './expiry-name.ts';
@@ -23,69 +23,71 @@ export interface ImportFlags extends ConnectionFlags, MappingOptions {
   readonly encoding?: string;
 }
 
-function rowOptions(): readonly Option[] {
-  return [
-    new Option('--format <format>', 'format of the input (default: detected)').choices(FORMATS),
-    new Option(
-      '--key-column, --key-field <name>',
-      'field that holds the key (default: "key", "id" or "_id")',
-    ),
-    new Option(
-      '--key-template <text>',
-      "build the key from fields, as in 'user:{id}'; {id:10} pads a number to 10 digits so that it sorts in order, and {id:10.2} adds 2 decimals",
-    ).conflicts('keyField'),
-    new Option('--group-field <name>', "field that holds the key's group"),
-    new Option(
-      '--value-column, --value-field <name>',
-      'field that holds the value (default: "value" if there is no other field, else the whole row)',
-    ),
-    new Option('--whole-row', 'always store the whole row as a JSON object').conflicts('valueField'),
-    new Option(
-      '--content-type <type>',
-      'content type of the values (default: application/json for JSON objects)',
-    ),
-    new Option(
-      '--expiry-field <name>',
-      'field that holds the expiration time, as a Unix time or in ISO 8601',
-    ),
-    new Option(
-      '--ttl-field <name>',
-      'field that holds the remaining lifetime, normally in seconds',
-    ).conflicts('expiryField'),
-    new Option(
-      '--expiry-format <format>',
-      'unit of --ttl-field, or order of the dates in --expiry-field',
-    ).choices([...TTL_UNITS, ...DATE_ORDERS]),
-    new Option(
-      '--ttl <duration>',
-      "expire the values after this long, unless a row has its own expiry (default: the bucket's setting)",
-    ),
-    new Option(
-      '--existing <action>',
-      "what to do if a key already has a value (default: the bucket's blind_write setting, normally overwrite)",
-    ).choices(['overwrite', 'keep']),
-    new Option(
-      '--rows-from <field>',
-      'JSON: member of the top-level object that holds the array of rows, or the table of a DynamoDB batch',
-    ),
-    new Option('--delimiter <character>', 'CSV: column delimiter, or "tab" (default: detected)').argParser(
-      parseDelimiter,
-    ),
-    new Option('--no-header', 'CSV: the first row is data, and the columns are named 1, 2 and so on'),
-    new Option('--header-line <number>', 'CSV: line that holds the column names (default: detected)')
-      .argParser(parseCount)
-      .conflicts('header'),
-    new Option('--no-quotes', 'CSV: treat double quotes as ordinary characters'),
-    new Option(
-      '--encoding <name>',
-      'text encoding, such as windows-1252 (default: UTF-8 or UTF-16)',
-    ).argParser(parseEncoding),
-  ];
-}
-
-export function addRowOptions(command: Command): Command {
-  for (const option of rowOptions()) command.addOption(option.conflicts('incomplete'));
-  return command;
+/** Returns the options that apply only to rows, by their heading in the help. */
+export function rowOptionGroups(): Record<string, readonly Option[]> {
+  return {
+    'Input options:': [
+      new Option('--format <format>', 'format of the input (default: detected)').choices(FORMATS),
+      new Option(
+        '--encoding <name>',
+        'text encoding, such as windows-1252 (default: UTF-8 or UTF-16)',
+      ).argParser(parseEncoding),
+      new Option(
+        '--rows-from <field>',
+        'JSON: member of the top-level object that holds the array of rows, or the table of a DynamoDB batch',
+      ),
+      new Option('--delimiter <character>', 'CSV: column delimiter, or "tab" (default: detected)').argParser(
+        parseDelimiter,
+      ),
+      new Option('--no-header', 'CSV: the first row is data, and the columns are named 1, 2 and so on'),
+      new Option('--header-line <number>', 'CSV: line that holds the column names (default: detected)')
+        .argParser(parseCount)
+        .conflicts('header'),
+      new Option('--no-quotes', 'CSV: treat double quotes as ordinary characters'),
+    ],
+    'Key and value options:': [
+      new Option(
+        '--key-column, --key-field <name>',
+        'field that holds the key (default: "key", "id" or "_id")',
+      ),
+      new Option(
+        '--key-template <text>',
+        "build the key from fields, as in 'user:{id}'; {id:10} pads a number to 10 digits so that it sorts in order, and {id:10.2} adds 2 decimals",
+      ).conflicts('keyField'),
+      new Option('--group-field <name>', "field that holds the key's group"),
+      new Option(
+        '--value-column, --value-field <name>',
+        'field that holds the value (default: "value" if there is no other field, else the whole row)',
+      ),
+      new Option('--whole-row', 'always store the whole row as a JSON object').conflicts('valueField'),
+      new Option(
+        '--content-type <type>',
+        'content type of the values (default: application/json for JSON objects)',
+      ),
+      new Option(
+        '--existing <action>',
+        "what to do if a key already has a value (default: the bucket's blind_write setting, normally overwrite)",
+      ).choices(['overwrite', 'keep']),
+    ],
+    'Expiry options:': [
+      new Option(
+        '--expiry-field <name>',
+        'field that holds the expiration time, as a Unix time or in ISO 8601',
+      ),
+      new Option(
+        '--ttl-field <name>',
+        'field that holds the remaining lifetime, normally in seconds',
+      ).conflicts('expiryField'),
+      new Option(
+        '--expiry-format <format>',
+        'unit of --ttl-field, or order of the dates in --expiry-field',
+      ).choices([...TTL_UNITS, ...DATE_ORDERS]),
+      new Option(
+        '--ttl <duration>',
+        "expire the values after this long, unless a row has its own expiry (default: the bucket's setting)",
+      ),
+    ],
+  };
 }
 
 /** Throws UsageError if `--expiry-format` would have no effect. */
@@ -101,13 +103,15 @@ export function checkExpiryFormat({ expiryFormat, expiryField, ttlField }: Impor
 
 /** Returns the row options that were set, as command-line arguments. */
 export function rowArguments(flags: ImportFlags): readonly string[] {
-  return rowOptions().flatMap((option) => {
-    const value = flags[option.attributeName() as keyof ImportFlags];
-    if (value === undefined || value === option.negate) return [];
-    return option.required
-      ? [option.long as string, value === '\t' ? 'tab' : String(value)]
-      : [option.long as string];
-  });
+  return Object.values(rowOptionGroups())
+    .flat()
+    .flatMap((option) => {
+      const value = flags[option.attributeName() as keyof ImportFlags];
+      if (value === undefined || value === option.negate) return [];
+      return option.required
+        ? [option.long as string, value === '\t' ? 'tab' : String(value)]
+        : [option.long as string];
+    });
 }
 
 function parseDelimiter(text: string): string {

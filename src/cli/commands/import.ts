@@ -4,12 +4,14 @@ import { join } from 'node:path';
 import type { Command } from 'commander';
 import { shellWord } from '../../core/shell-words.ts';
 import { isKindredExport } from '../../importer/input-format.ts';
-import { type Input, openFile, openStream } from '../../importer/input-text.ts';
-import { addRowOptions, type ImportFlags, rowArguments } from '../../importer/row-options.ts';
+import { type Input, openFile } from '../../importer/input-text.ts';
+import { openPipe } from '../../importer/piped-input.ts';
+import { type ImportFlags, rowArguments, rowOptionGroups } from '../../importer/row-options.ts';
 import { addConnectionOptions, parseCount } from '../../toolkit/client/request-options.ts';
 import { clusterCommand } from '../../toolkit/output/suggested-command.ts';
-import { type Terminal, UsageError } from '../../toolkit/output/terminal.ts';
+import { UsageError } from '../../toolkit/output/terminal.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
+import { addOwnOptions } from '../help.ts';
 
 export function addImportCommand(program: Command, context: CommandContext): void {
   const command: Command = program
@@ -21,7 +23,13 @@ export function addImportCommand(program: Command, context: CommandContext): voi
       'bucket to write to (default: "default", or the bucket of a Kindred export)',
     )
     .option('--dry-run', 'read and check the input, but write nothing');
-  addConnectionOptions(addRowOptions(command))
+  for (const [heading, options] of Object.entries(rowOptionGroups()))
+    addOwnOptions(
+      command,
+      heading,
+      options.map((option) => option.conflicts('incomplete')),
+    );
+  addConnectionOptions(command)
     .option('--skip <count>', 'skip this many rows or records, to resume an import', parseCount)
     .option('--incomplete', 'accept a Kindred export that was truncated or edited')
     .hook('preAction', () => {
@@ -40,12 +48,13 @@ export function addImportCommand(program: Command, context: CommandContext): voi
 }
 
 async function runImport(run: CommandRun<ImportFlags>, names: readonly string[]): Promise<number> {
-  const { flags, terminal } = run;
+  const { flags } = run;
   const files = names.length === 1 && names[0] === '-' ? [] : names;
   run.whenUnknown = 'resume the import, or run it again';
+  run.explainInterrupt('\ninterrupted: nothing was imported\n');
   for (const file of files) await requireFile(file, flags);
   // A partial export may lack its header, so skip format detection with --incomplete.
-  const opened = flags.incomplete === true ? undefined : await openFirst(files, flags, terminal);
+  const opened = flags.incomplete === true ? undefined : await openFirst(run, files);
   try {
     if (opened !== undefined && !isKindredExport(opened.first.head)) {
       const { importRows } = await import('../../importer/import-rows.ts');
@@ -66,17 +75,15 @@ async function runImport(run: CommandRun<ImportFlags>, names: readonly string[])
 
 /** Opens the first nonempty input. Its content determines whether to import plain rows or the full records of a Kindred export. */
 async function openFirst(
+  run: CommandRun<ImportFlags>,
   files: readonly string[],
-  { encoding }: ImportFlags,
-  terminal: Terminal,
 ): Promise<{ readonly first: Input; readonly firstIndex: number }> {
-  if (files.length === 0 && terminal.stdin.isTTY === true)
+  const { encoding } = run.flags;
+  if (files.length === 0 && run.terminal.stdin.isTTY === true)
     throw new UsageError('specify a file to import, or pipe the data to this command');
   for (let index = 0; ; index++) {
     const file = files[index];
-    const input = await (file === undefined
-      ? openStream(terminal.stdin, 'standard input', encoding)
-      : openFile(file, encoding));
+    const input = await (file === undefined ? openPipe(run, encoding) : openFile(file, encoding));
     if (!input.isComplete || input.head.trim() !== '') return { first: input, firstIndex: index };
     if (index + 1 >= files.length)
       throw new UsageError(files.length > 1 ? 'all files are empty' : `${input.name} is empty`);
