@@ -3,6 +3,7 @@
 import { ClientError, Metadata } from 'nice-grpc';
 import { backoffMs } from './backoff.ts';
 import { CALLS_MIN } from './batcher.ts';
+import type { CallWindow, Slot } from './call-window.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
 import type { AttemptHistory } from './failover.ts';
 import {
@@ -222,6 +223,9 @@ class GrpcTransport<Result> implements Transport<Endpoint, Result, Failure> {
   readonly #operation: RetryRules;
   readonly #budget: RetryBudget;
   #batchable: number;
+  #entered: { readonly window: CallWindow; readonly slot: Slot } | undefined;
+  /** The endpoint that failed while the call waited for it. A call moves only once, because every endpoint may have failed. */
+  #movedFrom: Endpoint | undefined;
   /** The attempts that a quota rejected, which don't count toward the limit. */
   #throttled = 0;
 
@@ -248,7 +252,7 @@ class GrpcTransport<Result> implements Transport<Endpoint, Result, Failure> {
     return this.#budget.remainingMs;
   }
 
-  async choose(last: Endpoint | undefined): Promise<Chosen<Endpoint, Failure>> {
+  async choose(last = this.#movedFrom): Promise<Chosen<Endpoint, Failure>> {
     const { endpoints } = this.#shared;
     const budget = this.#budget;
     if (budget.isExpired) return { kind: 'failed', failure: budget.failure(notSent) };
@@ -281,6 +285,34 @@ class GrpcTransport<Result> implements Transport<Endpoint, Result, Failure> {
     return this.#shared.regions.near(origin, wanted, this.#budget.signal);
   }
 
+  enter(endpoint: Endpoint): Promise<Chosen<Endpoint, Failure> | undefined> | undefined {
+    if (this.#batchable === 0) return undefined;
+    const { window } = endpoint.batcher;
+    const slot = window.tryEnter();
+    if (slot === undefined) return this.#wait(endpoint);
+    this.#entered = { window, slot };
+    return undefined;
+  }
+
+  async #wait(endpoint: Endpoint): Promise<Chosen<Endpoint, Failure> | undefined> {
+    const { batcher, address } = endpoint;
+    const slot = await batcher.window.wait(this.#budget);
+    if (slot !== undefined) this.#entered = { window: batcher.window, slot };
+    if (slot === undefined || this.#budget.isExpired)
+      return { kind: 'failed', failure: this.#budget.failure({ isSent: false, endpoint: address }) };
+    const isHealthy = endpoint.health.mayLead && endpoint.isConnected && !batcher.isPaused;
+    if (this.#shared.endpoints.mayCall(endpoint) && (isHealthy || this.#movedFrom !== undefined))
+      return { kind: 'endpoint', endpoint };
+    this.#movedFrom = endpoint;
+    this.#leave();
+    return undefined;
+  }
+
+  #leave(): void {
+    this.#entered?.window.leave(this.#entered.slot);
+    this.#entered = undefined;
+  }
+
   isLast(attempt: number): boolean {
     return attempt - this.#throttled >= this.#budget.attempts;
   }
@@ -292,6 +324,7 @@ class GrpcTransport<Result> implements Transport<Endpoint, Result, Failure> {
   attemptEnded(): void {
     this.#shared.batchableInFlight -= this.#batchable;
     this.#batchable = 0;
+    this.#leave();
   }
 
   isLateWrite({ detail }: Failure): boolean {

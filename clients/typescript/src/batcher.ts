@@ -6,6 +6,7 @@
 
 import { type Channel, Client as GrpcClient } from '@grpc/grpc-js';
 import { BatcherStream, type StreamOwner } from './batcher-stream.ts';
+import { CALLS_MAX, CallWindow } from './call-window.ts';
 import { type Failure, outcomeOf, streamEnded } from './failure.ts';
 import { encodeOperation, type Op, type StreamOutcome } from './pipeline-stream.ts';
 import type { RetryBudget } from './retry-budget.ts';
@@ -13,8 +14,6 @@ import type { TraceHeaders } from './trace-context.ts';
 
 /** The number of calls in flight at which a stream opens. With fewer, most messages would carry a single call. */
 export const CALLS_MIN = 8;
-/** By default, a node runs up to 1,024 operations of a stream at once. Below that, slow calls can't block the calls behind them. */
-const PENDING_MAX = 512;
 /** Larger requests would delay the calls behind them, and gain little from batching. */
 const REQUEST_BYTES_MAX = 4096;
 /** How long calls stay unary after a stream fails, and how long one kind of call does after a large response. */
@@ -33,6 +32,7 @@ export function isGrpcInstrumented(): boolean {
 export class Batcher implements StreamOwner {
   readonly address: string;
   readonly channel: Channel;
+  readonly window: CallWindow = new CallWindow();
   /** The number of first attempts in flight that could be batched, whether or not they are. The caller maintains it. */
   inFlight = 0;
   isClosed = false;
@@ -51,6 +51,11 @@ export class Batcher implements StreamOwner {
     this.channel = channel;
   }
 
+  /** True if a stream has failed recently, as it does when its node drains. */
+  get isPaused(): boolean {
+    return performance.now() < this.#pausedUntilMs;
+  }
+
   /** Adds a call to the current stream. Returns undefined if the caller must send it as a unary RPC. Never rejects. */
   submit(op: Op, authorization: string | undefined, budget: RetryBudget): Promise<StreamOutcome> | undefined {
     if (this.inFlight < CALLS_MIN && this.#stream === undefined) return undefined;
@@ -64,7 +69,9 @@ export class Batcher implements StreamOwner {
       return undefined;
     }
     if (this.#pending === 0) this.#progressMs = nowMs;
-    if (this.#pending >= PENDING_MAX || nowMs - this.#progressMs > STALL_MS) return undefined;
+    // During a burst, it can take the client itself that long to get from a result to the next call.
+    const isStalled = nowMs - this.#progressMs > STALL_MS && this.window.waiting === 0;
+    if (this.#pending >= CALLS_MAX || isStalled) return undefined;
     if (nowMs < (this.#kindPausedUntilMs.get(op.$case) ?? 0)) return undefined;
     if (this.#stream !== undefined && this.#stream.authorization !== authorization) return undefined;
     const encoded = encode(op, budget.trace);
@@ -115,12 +122,16 @@ export class Batcher implements StreamOwner {
   onEnd(stream: BatcherStream, isHealthy: boolean): void {
     if (this.#stream === stream) this.#stream = undefined;
     if (!isHealthy) this.onFailure();
-    else if (this.#state === 'probing' && stream.isEmpty) this.#state = 'verified';
+    else if (this.#state === 'probing' && stream.isEmpty) {
+      this.#state = 'verified';
+      this.window.setProbing(false);
+    }
   }
 
   onFailure(): void {
     this.#state = 'unverified';
     this.#pausedUntilMs = performance.now() + PAUSE_MS;
+    this.window.setProbing(false);
   }
 
   /** Opens an empty stream, so that no call depends on a proxy or a mock that doesn't serve the Pipeline method. */
@@ -128,6 +139,7 @@ export class Batcher implements StreamOwner {
     const stream = BatcherStream.open(this, authorization);
     if (stream === undefined) return;
     this.#state = 'probing';
+    this.window.setProbing(true);
     stream.retire();
   }
 }

@@ -61,6 +61,11 @@ export interface Transport<Endpoint, Result, Failure> {
   passesProbe(endpoint: Endpoint, monitor: Monitor): Promise<boolean>;
   /** Returns where to retry a write that `origin` may have applied, or undefined to choose again. */
   near(origin: Endpoint, wanted: Endpoint): Promise<Endpoint | undefined>;
+  /**
+   * Returns undefined if the attempt may start at once. Otherwise, waits until the endpoint has room for it, and resolves with
+   * undefined if the call should choose again.
+   */
+  enter?(endpoint: Endpoint): Promise<Chosen<Endpoint, Failure> | undefined> | undefined;
   /** Returns true if no attempt follows this one, which must therefore run to its end. */
   isLast(attempt: number): boolean;
   send(endpoint: Endpoint, progress: Progress): Promise<Outcome<Result, Failure>>;
@@ -94,12 +99,10 @@ export async function retried<Endpoint extends Monitored, Result, Failure>(
   const valueBytes = keyWrite?.value?.data.length ?? rules.valueBytes ?? 0;
   for (;;) {
     const { last, origin, failures, isUncertain } = history;
-    const chosen = await transport.choose(last);
+    let chosen = await transport.choose(last);
+    const { monitor } = transport;
     let endpoint: Endpoint | undefined;
-    let outcome: Outcome<Result, Failure> | undefined;
-    if (chosen.kind === 'failed') outcome = chosen;
-    else {
-      const { monitor } = transport;
+    if (chosen.kind === 'endpoint') {
       endpoint = chosen.endpoint;
       if (
         isWrite &&
@@ -109,6 +112,15 @@ export async function retried<Endpoint extends Monitored, Result, Failure>(
         continue;
       if (staysInRegion === true && origin !== undefined) endpoint = await transport.near(origin, endpoint);
       if (endpoint === undefined) continue;
+      const waiting = transport.enter?.(endpoint);
+      const admitted = waiting === undefined ? { kind: 'endpoint' as const, endpoint } : await waiting;
+      if (admitted === undefined) continue;
+      chosen = admitted;
+    }
+    let outcome: Outcome<Result, Failure> | undefined;
+    if (chosen.kind === 'failed') outcome = chosen;
+    else {
+      endpoint = chosen.endpoint;
       const attempt = failures + 1;
       const cancel = transport.isLast(attempt) ? undefined : () => transport.abandon();
       const upload = clock?.uploads.begin(valueBytes, transport);

@@ -22,7 +22,7 @@ import {
 } from './options.ts';
 import type { Resolver } from './resolver.ts';
 import type { GetResult, WriteResult } from './results.ts';
-import type { UpdateQueue } from './update-queue.ts';
+import type { Place, UpdateQueue } from './update-queue.ts';
 import { Value, type ValueLike } from './value.ts';
 import type { Dot, Version } from './version.ts';
 import { pause } from './waiting.ts';
@@ -93,9 +93,9 @@ export async function updateKey(
   change: UpdateFunction,
   options: UpdateSettings,
 ): Promise<UpdateResult> {
-  const update = new Update(key, options);
   const { queued } = options;
-  return queued ? queued.queue.run(queued.name, options, () => update.run(change)) : update.run(change);
+  const run = (place: Place): Promise<UpdateResult> => new Update(key, options).run(change, place);
+  return queued ? queued.queue.run(queued.name, options, run) : run({ isInFunction: false });
 }
 
 /** Error reasons for which the change was definitely not applied, and may succeed after the key is read again. */
@@ -128,7 +128,7 @@ class Update {
     this.#attemptsMax = options.updateAttempts ?? Number.POSITIVE_INFINITY;
   }
 
-  async run(change: UpdateFunction): Promise<UpdateResult> {
+  async run(change: UpdateFunction, place: Place): Promise<UpdateResult> {
     let lost: ConflictError | undefined;
     for (;;) {
       let found: GetResult;
@@ -138,7 +138,9 @@ class Update {
         throw lost !== undefined && isTimeout(error) ? lost : error;
       }
       const current = await this.#current(found);
+      place.isInFunction = true;
       const changed = await change(current);
+      place.isInFunction = false;
       if (changed === undefined) {
         return { value: current, context: found.context, versionsHeld: versionsOf(found).length };
       }

@@ -1,14 +1,16 @@
+import { setMaxListeners } from 'node:events';
 import { PassThrough } from 'node:stream';
 import { Client as GrpcClient } from '@grpc/grpc-js';
 import { type CallContext, Status } from 'nice-grpc';
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { reject } from '../../../test/support/grpc/scripted-server.ts';
+import { Endpoints } from '../src/endpoints.ts';
 import { type Operation, OperationResult, type PipelineResponse } from '../src/gen/kindred/v1/kv.ts';
 import { ErrorReason, WriteOutcome } from '../src/gen/kindred/v1/types.ts';
 import type { Client, ClientOptions } from '../src/index.ts';
 import { deferred } from '../src/waiting.ts';
 import { type Behavior, type FakeNode, found, stored } from './support/fake-node.ts';
-import { clientOf, failureOf, node } from './support/fixtures.ts';
+import { clientOf, failureOf, manualTimeout, node } from './support/fixtures.ts';
 
 /** The batcher's clock moves only when a test advances it. Don't use fake timers, because every poll advances them. */
 let nowMs = 1_000_000;
@@ -303,4 +305,108 @@ test.for<[string, ClientOptions, boolean]>([
   rig.occupy();
   for (let call = 0; call < 10; call++) await rig.client.put('b', 'k', 'v');
   expect(rig.streams).toEqual([]);
+});
+
+/** Keeps the client from giving up on stuck calls until `forget` is called. */
+function manualStuckTimer(): { forget(): void } {
+  let tick: (() => void) | undefined;
+  const realTimer = setInterval;
+  vi.spyOn(globalThis, 'setInterval').mockImplementation((then, delayMs, ...rest) => {
+    if (!String(then).includes('checkStuck')) return realTimer(then, delayMs, ...rest);
+    tick = then;
+    return realTimer(() => undefined, delayMs);
+  });
+  return {
+    forget: () => {
+      for (let ticks = 0; ticks < 4; ticks++) tick?.();
+    },
+  };
+}
+
+/** Adds puts that get no response to the seven calls of `occupy`, until the window is full. */
+async function fillWindow(rig: Rig): Promise<{ forget(): void }> {
+  const ended = new AbortController();
+  setMaxListeners(0, ended.signal);
+  onTestFinished(() => ended.abort());
+  const timer = manualStuckTimer();
+  for (let call = 0; call < 505; call++)
+    void Promise.allSettled([rig.client.put('b', `hold ${call}`, 'v', { signal: ended.signal })]);
+  await rig.received('hold 504');
+  return timer;
+}
+
+const acknowledged = { result: { $case: 'put', value: stored() } } as const;
+
+test('calls beyond the window wait, and go out in batches, oldest first', async () => {
+  const rig = await Rig.batching();
+  manualStuckTimer();
+  const keys = Array.from({ length: 2000 }, (_, index) => `key ${index}`);
+  await Promise.all(keys.map((key) => rig.client.put('b', key, 'v')));
+  expect(rig.unary.length).toBe(0);
+  expect(rig.batched.map(keyOf).slice(-2000)).toEqual(keys);
+});
+
+test('a burst waits for the first stream', async () => {
+  const rig = await Rig.start();
+  manualStuckTimer();
+  await Promise.all(Array.from({ length: 2000 }, () => rig.client.put('b', 'k', 'v')));
+  expect(rig.batched.length).toBeGreaterThan(0);
+});
+
+test('a call that ends while it waits is not applied, and is never sent', async () => {
+  const rig = await Rig.batching();
+  await fillWindow(rig);
+  const stop = new AbortController();
+  const canceled = failureOf(rig.client.put('b', 'canceled', 'v', { signal: stop.signal }));
+  const late = failureOf(rig.client.put('b', 'late', 'v', { timeoutMs: 50 }));
+  const { timeoutMs, expire } = manualTimeout();
+  const nearlyLate = failureOf(rig.client.put('b', 'nearly late', 'v', { timeoutMs }));
+  const patient = rig.client.put('b', 'patient', 'v');
+  expect(await late).toMatchObject({ code: 'DEADLINE_EXCEEDED', outcome: 'NOT_APPLIED' });
+  stop.abort();
+  expect(await canceled).toMatchObject({ code: 'CANCELLED', outcome: 'NOT_APPLIED' });
+  nowMs += 500_000;
+  await rig.respond('hold 0', acknowledged);
+  await patient;
+  expire();
+  expect(await nearlyLate).toMatchObject({ code: 'DEADLINE_EXCEEDED', outcome: 'NOT_APPLIED' });
+  const sent = [...rig.batched.map(keyOf), ...rig.unary.map(({ key }) => key)];
+  expect(sent.filter((key) => /canceled|late|patient/.test(key))).toEqual(['patient']);
+});
+
+test('stuck calls stop counting, and a closed client still sends the calls that wait', async () => {
+  const rig = await Rig.batching();
+  const { forget } = await fillWindow(rig);
+  const put = rig.client.put('b', 'behind', 'v');
+  await failureOf(rig.client.put('b', 'late', 'v', { timeoutMs: 50 }));
+  rig.client.close();
+  expect(rig.unary).toEqual([]);
+  forget();
+  expect(await put).toMatchObject({ versionsHeld: 1 });
+});
+
+test.for<[string, (rig: Rig) => void]>([
+  ['fails', (rig) => rig.node.cut()],
+  [
+    'drains',
+    ({ stream }) =>
+      stream.output.write(() => reject(stream.context, Status.UNAVAILABLE, 'draining', draining)),
+  ],
+])('a waiting call goes to another node without using an attempt if its node %s', async ([, interrupt]) => {
+  const [rig, other] = [await Rig.start(), await Rig.start()];
+  rig.client = clientOf([rig.node, other.node], { attempts: 1, batching: true, timeoutMs: 600_000 });
+  // Send every first attempt to the first node.
+  vi.spyOn(Endpoints.prototype, 'connectedAt').mockImplementation(function (this: Endpoints) {
+    for (const endpoint of this.listed) endpoint.connect();
+    return this.listed[0];
+  });
+  await rig.client.put('b', 'connect', 'v');
+  rig.occupy();
+  await vi.waitUntil(async () => await rig.isBatched(), { timeout: 120_000, interval: 1 });
+  await fillWindow(rig);
+  const put = rig.client.put('b', 'waiting', 'v');
+  await failureOf(rig.client.put('b', 'late', 'v', { timeoutMs: 50 }));
+  interrupt(rig);
+  await put;
+  expect(other.unary).toContainEqual({ key: 'waiting', retry: undefined });
 });
