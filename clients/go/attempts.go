@@ -42,6 +42,8 @@ type operation struct {
 	optional bool
 	// pipelined is true for an operation in a Pipeline. Backpressure can delay it for long, so a write has no start deadline.
 	pipelined bool
+	// batchable is true if the first attempt may share a stream with other calls, and must therefore enter a callWindow.
+	batchable bool
 	start     startDeadline
 }
 
@@ -54,6 +56,7 @@ type attempts struct {
 	throttled, lastThrottled int
 	// endpoint is the target of the last attempt. The next attempt avoids it.
 	endpoint *endpoint
+	slot     windowSlot
 	// origin is the first endpoint that may have applied an operation that stays in its region.
 	origin *endpoint
 	// unknown is true if any attempt may have been applied. It stays true even if a later attempt is rejected.
@@ -168,11 +171,16 @@ func (c *Client) attempt(ctx context.Context, op operation, once func(ctx contex
 	ctx, cancel := context.WithDeadline(caller, deadline)
 	defer cancel()
 	a := &attempts{op: op, limit: c.options.attempts}
+	defer a.slot.release()
 	for {
 		c.choose(ctx, a)
+		if err := c.enterWindow(ctx, a); err != nil {
+			return err
+		}
 		flight := a.newFlight(ctx, c.monitor, cancel)
 		c.monitor.begin(flight)
 		sent, err := once(ctx, a)
+		a.slot.release()
 		if err = c.monitor.end(flight, err); err == nil {
 			return nil
 		}

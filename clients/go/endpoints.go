@@ -80,6 +80,7 @@ func newEndpoint(address string, o *options, discovered bool) (*endpoint, error)
 	e.leases.endpoint, e.leases.options, e.leases.idleTimeout = e, slices.Concat(fixedWindows, opts), streamIdleTimeout
 	if o.batches() {
 		e.batcher = &batcher{streamGroup: streamGroup{messageBytesMax: batchMessageBytesMax, now: time.Now}, kv: e.kv, options: o}
+		e.batcher.window.stuck = windowStuck
 	}
 	return e, nil
 }

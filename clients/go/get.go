@@ -214,8 +214,14 @@ func unaryWrite[Request, Response any](
 	if err := op.invalidTTL(request); err != nil {
 		return nil, false, err
 	}
+	isTransaction := false
+	switch any(request).(type) {
+	case *kindredv1.GetRequest, *kindredv1.PutRequest, *kindredv1.DeleteRequest, *kindredv1.UpdateRequest:
+		op.batchable = !isLeaseCall(request)
+	case *kindredv1.TransactRequest:
+		isTransaction, op.batchable = true, c.routing != nil && c.routing.batchesTransactions(op.key.bucketName())
+	}
 	err = c.attempt(ctx, op.resending(request), func(ctx context.Context, a *attempts) (sent bool, err error) {
-		_, isTransaction := any(request).(*kindredv1.TransactRequest)
 		if unknown = a.unknown; unknown || isTransaction && a.count > 1 {
 			markRetry(request)
 		}
@@ -235,9 +241,8 @@ func unaryWrite[Request, Response any](
 		if a.count == 1 {
 			c.endpoints.inFlight.Add(1)
 			defer c.endpoints.inFlight.Add(-1)
-			batchable := !isTransaction || c.routing != nil && c.routing.batchesTransactions(op.key.bucketName())
 			// A busy client also batches the first calls of a run, when the endpoint has none in flight yet.
-			if b := a.endpoint.batcher; b != nil && batchable && c.endpoints.busy() {
+			if b := a.endpoint.batcher; b != nil && a.op.batchable && c.endpoints.busy() {
 				kv := &batchingClient{KeyValueServiceClient: a.endpoint.kv, batcher: b}
 				response, err = method(kv, ctx, request, grpc.Peer(&to))
 				return kv.sent || to.Addr != nil, err

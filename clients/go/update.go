@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -149,19 +150,22 @@ func (u *update) run(ctx context.Context) (*UpdateResult, error) {
 	if err := u.validate(); err != nil {
 		return nil, err
 	}
+	var inFunction atomic.Bool
+	leave := u.client.updates.enter(ctx, u.key, u.client.options.timeout, &inFunction)
+	defer leave()
 	var ok bool
 	if u.deadline, ok = ctx.Deadline(); !ok {
 		u.deadline = time.Now().Add(u.client.options.timeout)
 	}
-	leave := u.client.updates.enter(ctx, u.key, time.Until(u.deadline))
-	defer leave()
 	for {
 		u.left--
 		current, err := u.read(ctx)
 		if err != nil {
 			return nil, err
 		}
+		inFunction.Store(true)
 		change, err := u.change(current)
+		inFunction.Store(false)
 		if err != nil {
 			return nil, fmt.Errorf("kindred: update of %q: %w", u.key.Key, err)
 		}

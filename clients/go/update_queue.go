@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -13,17 +14,24 @@ const updateHoldMax = time.Second
 // An updateQueue runs a client's updates of one key one after another. If they raced, each would store and read the
 // siblings of all the others.
 //
-// Correctness never depends on this order, so every wait has a limit. That keeps a nested update or a stuck function
-// from blocking the key.
+// The queue only saves work, so it must not fail an update. Every wait has a limit, which keeps a nested update or a stuck
+// function from blocking the key, and an update's timeout starts after its wait.
 type updateQueue struct {
 	mu sync.Mutex
 	// byKey holds the functions that start each key's updates, in order. The first one has been called.
 	byKey map[Key]*list.List
 }
 
-// enter waits until the update is first in the queue, half of its timeout has elapsed, or ctx is done.
-func (q *updateQueue) enter(ctx context.Context, key Key, timeout time.Duration) (leave func()) {
-	waiting, stopWaiting := context.WithTimeout(ctx, timeout/2)
+// enter waits until the update is first in the queue, it has waited for half of its timeout, or ctx is done. The update
+// sets inFunction while the caller's function runs.
+func (q *updateQueue) enter(ctx context.Context, key Key, timeout time.Duration, inFunction *atomic.Bool) (leave func()) {
+	waitMax := timeout / 2
+	if deadline, ok := ctx.Deadline(); ok {
+		// The caller's deadline can't start after the wait, so the update keeps nearly all of that time.
+		timeout = time.Until(deadline)
+		waitMax = timeout / 20
+	}
+	waiting, stopWaiting := context.WithTimeout(ctx, waitMax)
 	defer stopWaiting()
 	q.mu.Lock()
 	if q.byKey == nil {
@@ -42,8 +50,15 @@ func (q *updateQueue) enter(ctx context.Context, key Key, timeout time.Duration)
 		if hold != nil {
 			hold.Stop()
 		}
+		isFirst := queue.Front() == place
 		queue.Remove(place)
-		q.startFirst(key)
+		// A slow function releases all updates at once. If they passed it one by one, the later ones would read its sibling.
+		for isFirst && inFunction.Load() && queue.Len() > 0 {
+			queue.Remove(queue.Front()).(func())()
+		}
+		if q.byKey[key] == queue {
+			q.startFirst(key)
+		}
 	})
 	place = queue.PushBack(func() {
 		if hold == nil {

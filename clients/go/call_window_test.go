@@ -1,0 +1,107 @@
+package kindred
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
+)
+
+// fill takes every slot of a window, and keeps it from giving up on them.
+func (w *callWindow) fill(t *testing.T) (slots []windowSlot) {
+	w.stuck = time.Hour
+	for range batchedCallsMax {
+		slot, _ := w.enter(t.Context())
+		slots = append(slots, slot)
+	}
+	return slots
+}
+
+func TestWindowAdmitsTheOldestCallThatHasTimeLeft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var window callWindow
+		slots, admitted := window.fill(t), make(chan time.Duration, 4)
+		var calls sync.WaitGroup
+		for _, timeout := range []time.Duration{time.Second, 10 * time.Second, 2 * time.Minute, time.Minute} {
+			calls.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
+				defer cancel()
+				if slot, _ := window.enter(ctx); slot.window != nil {
+					admitted <- timeout
+				}
+			})
+			synctest.Wait()
+		}
+		time.Sleep(9500 * time.Millisecond)
+		slots[0].release()
+		calls.Wait()
+		if got := <-admitted; got != 2*time.Minute || len(admitted) > 0 || window.hasWaiting() {
+			t.Errorf("the window admitted the call with the timeout %v, and %d more", got, len(admitted))
+		}
+	})
+}
+
+func TestWaitingCallIsNotApplied(t *testing.T) {
+	n := startBatchingNode(t)
+	c, b := busyClient(t, n.fakeNode)
+	slots := b.window.fill(t)
+	put := func(ctx context.Context, want error) {
+		_, err := c.Put(ctx, "b", "k", Value{})
+		if e, ok := errors.AsType[*Error](err); !ok || !errors.Is(err, want) || e.Outcome != OutcomeNotApplied {
+			t.Errorf("the put returned %v, want %v", err, want)
+		}
+	}
+	late, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	put(late, context.DeadlineExceeded)
+
+	var calls sync.WaitGroup
+	canceled, cancel := context.WithCancel(t.Context())
+	calls.Go(func() { put(canceled, context.Canceled) })
+	waitUntil(t, "the put waits", b.window.hasWaiting)
+	cancel()
+	calls.Wait()
+
+	calls.Go(func() { put(t.Context(), ErrClosed) })
+	waitUntil(t, "the put waits", b.window.hasWaiting)
+	c.Close()
+	slots[0].release()
+	calls.Wait()
+	if sent := len(n.batched()) + len(requests[*kindredv1.PutRequest](n.fakeNode)); sent > 0 {
+		t.Errorf("%d puts were sent", sent)
+	}
+}
+
+func TestWaitingCallLeavesANodeThatDrains(t *testing.T) {
+	draining, other := startBatchingNode(t), startBatchingNode(t)
+	c := dialNodes(t, []*fakeNode{draining.fakeNode, other.fakeNode}, WithoutDirectRouting(), WithBatching(true), WithAttempts(1))
+	b := c.endpoints.all[0].batcher
+	slots := b.window.fill(t)
+	waitUntil(t, "the client connects", c.endpoints.all[0].usable)
+	var calls sync.WaitGroup
+	for i := range 4 {
+		calls.Go(func() {
+			if _, err := c.Put(t.Context(), "b", fmt.Sprint(i), Value{}); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	waitUntil(t, "each put waits or has arrived", func() bool {
+		b.window.mu.Lock()
+		defer b.window.mu.Unlock()
+		return b.window.waiting.Len()+len(requests[*kindredv1.PutRequest](other.fakeNode)) == 4
+	})
+	b.mu.Lock()
+	b.pause()
+	b.mu.Unlock()
+	slots[0].release()
+	calls.Wait()
+	if got := len(requests[*kindredv1.PutRequest](other.fakeNode)); got != 4 {
+		t.Errorf("the other node got %d of 4 puts", got)
+	}
+}
