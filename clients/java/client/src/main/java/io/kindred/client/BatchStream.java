@@ -141,6 +141,7 @@ final class BatchStream extends CallStream {
     } else {
       interrupted.forEach(call -> call.abort(broken));
     }
+    batcher.afterStream();
   }
 
   /**

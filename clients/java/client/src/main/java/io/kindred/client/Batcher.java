@@ -52,6 +52,7 @@ final class Batcher {
   private final Channel channel;
   private final ScheduledExecutorService timer;
   private final Settings settings;
+  private final CallWindow window;
 
   /** Counts first attempts, whether or not they are batched. */
   private final AtomicInteger inFlight = new AtomicInteger();
@@ -62,7 +63,7 @@ final class Batcher {
   /** True if the endpoint has served an empty stream, and no stream has failed since. */
   private boolean verified;
 
-  private boolean intercepted;
+  private volatile boolean intercepted;
   private long pausedUntilNanos;
 
   /** The empty stream that checks whether the endpoint serves pipelines, or null. */
@@ -81,11 +82,26 @@ final class Batcher {
     this.channel = channel;
     this.timer = timer;
     this.settings = settings;
+    this.window = new CallWindow(settings.clock());
     this.pausedUntilNanos = now();
   }
 
   Settings settings() {
     return settings;
+  }
+
+  CallWindow window() {
+    return window;
+  }
+
+  /** Returns true if no call is batched, because an interceptor would miss it. */
+  boolean isOff() {
+    return intercepted && !settings.forced();
+  }
+
+  /** Returns true if a stream has failed recently, as it does when its node drains. */
+  synchronized boolean isPaused() {
+    return now() - pausedUntilNanos < 0;
   }
 
   /** Counts a first attempt until {@link #leave}, and returns true if batching it would pay off. */
@@ -101,11 +117,12 @@ final class Batcher {
   synchronized boolean submit(
       MethodDescriptor<?, ?> method, StreamedCall call, Optional<String> token) {
     long now = now();
-    if (intercepted && !settings.forced()) {
+    if (isOff()) {
       return false;
     }
     if (!verified) {
       if (probe == null && now - pausedUntilNanos >= 0) {
+        window.narrow();
         probe = new BatchStream(this, channel, timer, token, now);
         probe.retire();
       }
@@ -115,9 +132,10 @@ final class Batcher {
       waitingSinceNanos = now;
     }
     Long large = largeResponseNanos.get(method);
-    if (pending >= CALLS_MAX
-        || now - waitingSinceNanos >= STALL_NANOS
-        || (large != null && now - large < PAUSE_NANOS)) {
+    // During a burst, it can take the client itself that long to get from a result to the next
+    // call.
+    boolean stalled = now - waitingSinceNanos >= STALL_NANOS && !window.hasWaiting();
+    if (pending >= CALLS_MAX || stalled || (large != null && now - large < PAUSE_NANOS)) {
       return false;
     }
     if (stream == null || !stream.isOpen(now)) {
@@ -162,6 +180,13 @@ final class Batcher {
     }
     if (!succeeded) {
       pause();
+    }
+  }
+
+  /** Lets the calls start that waited for a probe. The caller must not hold the lock. */
+  void afterStream() {
+    if (!isProbing()) {
+      window.widen();
     }
   }
 

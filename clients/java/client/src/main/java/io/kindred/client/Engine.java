@@ -147,7 +147,11 @@ final class Engine {
 
   /** Returns the client's timeout, capped by the deadline of the caller's gRPC context. */
   Duration timeoutNow() {
-    Deadline deadline = Context.current().getDeadline();
+    return timeoutIn(Context.current());
+  }
+
+  Duration timeoutIn(Context context) {
+    Deadline deadline = context.getDeadline();
     if (deadline == null) {
       return timeout;
     }

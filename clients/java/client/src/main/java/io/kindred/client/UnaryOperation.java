@@ -4,6 +4,7 @@ import com.google.protobuf.Message;
 import io.grpc.CallOptions;
 import io.grpc.ClientCall;
 import io.grpc.Context;
+import io.grpc.Contexts;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
 import io.grpc.Status;
@@ -34,6 +35,9 @@ import java.util.function.UnaryOperator;
 final class UnaryOperation<Q, R, T> {
 
   static final Status NO_MESSAGE = Status.INTERNAL.withDescription("the response has no message");
+  private static final Status NOT_SENT =
+      Status.DEADLINE_EXCEEDED.withDescription(
+          "the call timed out behind the client's other calls");
 
   private final Engine engine;
   private final MethodDescriptor<Q, R> method;
@@ -58,6 +62,7 @@ final class UnaryOperation<Q, R, T> {
   private Trace trace;
   private volatile ClientCall<Q, R> call;
   private volatile StreamedCall streamed;
+  private volatile CompletableFuture<CallWindow.Slot> waiting;
 
   /**
    * Creates the operation without starting it.
@@ -137,6 +142,10 @@ final class UnaryOperation<Q, R, T> {
   }
 
   private void cancelCall() {
+    CompletableFuture<CallWindow.Slot> unsent = waiting;
+    if (unsent != null) {
+      unsent.complete(null);
+    }
     StreamedCall shared = streamed;
     if (shared != null) {
       shared.abort(Status.CANCELLED);
@@ -193,7 +202,11 @@ final class UnaryOperation<Q, R, T> {
     /** The batcher that counts this attempt as in flight, or null. */
     private final AtomicReference<Batcher> counted = new AtomicReference<>();
 
+    private final AtomicReference<CallWindow.Slot> slot = new AtomicReference<>();
     private Optional<String> token = Optional.empty();
+
+    /** An attempt leaves a failed endpoint only once, because every endpoint may have failed. */
+    private boolean moved;
 
     /** The endpoint's batcher if enough calls are in flight to batch them, or null. */
     private Batcher busy;
@@ -266,6 +279,68 @@ final class UnaryOperation<Q, R, T> {
                 });
         return;
       }
+      if (batchable) {
+        enterWindow();
+      } else {
+        send(null);
+      }
+    }
+
+    /** Sends a batchable attempt as soon as its endpoint has room for it. */
+    private void enterWindow() {
+      Batcher batcher = endpoint.batcher(engine.batching().get());
+      slot.set(batcher.window().tryEnter());
+      if (slot.get() != null || batcher.isOff()) {
+        send(batcher);
+        return;
+      }
+      fetchToken();
+      CompletableFuture<CallWindow.Slot> admitted = batcher.window().await(attempts.remaining());
+      waiting = admitted;
+      Context.CancellationListener listener = canceled -> admitted.complete(null);
+      context.addListener(listener, Runnable::run);
+      if (isGivenUp()) {
+        cancelCall();
+      }
+      admitted.thenAcceptAsync(
+          given -> {
+            context.removeListener(listener);
+            slot.set(given);
+            context.run(() -> guarded(() -> afterWait(batcher)));
+          },
+          engine.results());
+    }
+
+    private void afterWait(Batcher batcher) {
+      if (context.isCancelled()) {
+        failed(Contexts.statusFromCancelled(context), new Metadata(), false);
+      } else if (slot.get() == null || result.isDone()) {
+        failed(NOT_SENT, new Metadata(), false);
+      } else if (moved || isHealthy(batcher)) {
+        send(batcher);
+      } else {
+        moved = true;
+        slot.getAndSet(null).release();
+        endpoint = engine.choose(key, endpoint, true, attempts.isWrite());
+        enterWindow();
+      }
+    }
+
+    private boolean isHealthy(Batcher batcher) {
+      return endpoint.health().mayLead()
+          && engine.pool().regions().allows(endpoint.address())
+          && !batcher.isPaused();
+    }
+
+    /** The token may depend on the caller's thread or context, so fetch it before any wait. */
+    private void fetchToken() {
+      if (token.isEmpty()) {
+        token = engine.batching().get().token().map(source -> String.valueOf(source.get()));
+      }
+    }
+
+    /** Starts the attempt. The batcher is null unless the attempt is batchable. */
+    private void send(Batcher batcher) {
       heldBack =
           key.isPresent()
               && attempts.isWrite()
@@ -274,8 +349,7 @@ final class UnaryOperation<Q, R, T> {
       if (!heldBack) {
         watch();
       }
-      if (batchable) {
-        Batcher batcher = endpoint.batcher(engine.batching().get());
+      if (batcher != null) {
         counted.set(batcher);
         engine.batchable().incrementAndGet();
         busy = batcher.enter() ? batcher : null;
@@ -317,8 +391,7 @@ final class UnaryOperation<Q, R, T> {
       if (!StreamedCall.isBatchable(operation)) {
         return false;
       }
-      // Fetch the token here, because it may depend on the caller's thread or context.
-      token = busy.settings().token().map(source -> String.valueOf(source.get()));
+      fetchToken();
       StreamedCall shared = newCall(operation);
       if (!busy.submit(method, shared, token)) {
         return false;
@@ -439,6 +512,10 @@ final class UnaryOperation<Q, R, T> {
       if (batcher != null) {
         batcher.leave();
         engine.batchable().decrementAndGet();
+      }
+      CallWindow.Slot held = slot.getAndSet(null);
+      if (held != null) {
+        held.release();
       }
     }
 

@@ -52,7 +52,8 @@ final class UpdateOperation {
   private volatile CompletableFuture<?> current = CompletableFuture.completedFuture(null);
 
   private final Trace trace;
-  private final long deadlineNanos;
+  private long deadlineNanos;
+  private volatile boolean inFunction;
   private boolean createsWithDefaultTtl;
   private int begun;
   private int resolved;
@@ -76,7 +77,6 @@ final class UpdateOperation {
     this.client = client;
     this.engine = engine;
     this.trace = engine.trace();
-    this.deadlineNanos = System.nanoTime() + engine.timeoutNow().toNanos();
     this.key = key;
     this.step = step;
     this.options = options;
@@ -97,7 +97,8 @@ final class UpdateOperation {
             current.cancel(true);
           }
         });
-    CompletableFuture<Void> started = engine.updates().enter(key, engine.timeoutNow(), result);
+    CompletableFuture<Void> started =
+        engine.updates().enter(key, engine.timeoutNow(), result, () -> inFunction);
     if (started.isDone()) {
       read();
       return result;
@@ -115,8 +116,10 @@ final class UpdateOperation {
   }
 
   private void read() {
-    begun++;
     cycleStartNanos = System.nanoTime();
+    if (begun++ == 0) {
+      deadlineNanos = cycleStartNanos + engine.timeoutIn(context).toNanos();
+    }
     run(() -> UpdateReads.read(client, key, options, seen), this::modify, this::fail);
   }
 
@@ -141,7 +144,13 @@ final class UpdateOperation {
     } else {
       value = Optional.empty();
     }
-    Update update = step.apply(value);
+    Update update;
+    inFunction = true;
+    try {
+      update = step.apply(value);
+    } finally {
+      inFunction = false;
+    }
     if (update instanceof Update.Keep) {
       result.complete(
           new UpdateResult(value, state.context(), Math.max(1, state.versions().size())));

@@ -1,19 +1,24 @@
 package io.kindred.client;
 
+import io.grpc.Context;
+import io.grpc.Deadline;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.LinkedHashSet;
+import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.function.BooleanSupplier;
 
 /**
  * Runs a client's updates of one key one after another. If they raced, each would store and read
  * the siblings of all the others.
  *
- * <p>Correctness never depends on this order, so every wait has a limit. That keeps a nested update
- * or a stuck function from blocking the key.
+ * <p>The queue only saves work, so it must not fail an update. Every wait has a limit, which keeps
+ * a nested update or a stuck function from blocking the key, and an update's timeout starts after
+ * its wait.
  */
 final class UpdateQueue {
 
@@ -25,9 +30,12 @@ final class UpdateQueue {
 
   /**
    * Queues an update until its result completes. The returned future completes when the update is
-   * first in the queue, or half of its timeout has elapsed.
+   * first in the queue, or has waited for half of its timeout.
+   *
+   * @param inFunction returns true while the caller's function runs
    */
-  CompletableFuture<Void> enter(Key key, Duration timeout, CompletableFuture<?> result) {
+  CompletableFuture<Void> enter(
+      Key key, Duration timeout, CompletableFuture<?> result, BooleanSupplier inFunction) {
     CompletableFuture<Void> first = new CompletableFuture<>();
     synchronized (this) {
       Set<CompletableFuture<Void>> queue =
@@ -38,29 +46,40 @@ final class UpdateQueue {
       queue.add(first);
     }
     CompletableFuture<Void> left = result.handle((value, error) -> null);
-    left.thenRun(() -> leave(key, first));
+    left.thenRun(() -> leave(key, first, !result.isDone() && inFunction.getAsBoolean()));
     long holdNanos = Math.min(HOLD_NANOS_MAX, timeout.toNanos() / 4);
     first.thenRun(() -> left.completeOnTimeout(null, holdNanos, TimeUnit.NANOSECONDS));
-    return first.copy().completeOnTimeout(null, timeout.toNanos() / 2, TimeUnit.NANOSECONDS);
+    long waitNanos = timeout.toNanos() / 2;
+    Deadline deadline = Context.current().getDeadline();
+    if (deadline != null) {
+      // The caller's deadline can't start after the wait, so the update keeps nearly all of that
+      // time.
+      waitNanos = Math.min(waitNanos, deadline.timeRemaining(TimeUnit.NANOSECONDS) / 20);
+    }
+    return first.copy().completeOnTimeout(null, waitNanos, TimeUnit.NANOSECONDS);
   }
 
   synchronized boolean isEmpty() {
     return byKey.isEmpty();
   }
 
-  private void leave(Key key, CompletableFuture<Void> update) {
-    CompletableFuture<Void> next;
+  private void leave(Key key, CompletableFuture<Void> update, boolean isSlow) {
+    List<CompletableFuture<Void>> started;
     synchronized (this) {
       Set<CompletableFuture<Void>> queue = byKey.get(key);
-      queue.remove(update);
-      if (queue.isEmpty()) {
-        byKey.remove(key);
+      if (queue == null || !queue.remove(update)) {
         return;
       }
-      next = queue.iterator().next();
+      // A slow function releases all updates at once. If they passed it one by one, the later ones
+      // would read its sibling.
+      if (isSlow || queue.isEmpty()) {
+        started = List.copyOf(byKey.remove(key));
+      } else {
+        started = List.of(queue.iterator().next());
+      }
     }
     // After the client is closed, each update fails on the thread that starts it. Completing the
     // future on the timer's thread keeps a long queue from overflowing the stack.
-    next.completeOnTimeout(null, 0, TimeUnit.NANOSECONDS);
+    started.forEach(next -> next.completeOnTimeout(null, 0, TimeUnit.NANOSECONDS));
   }
 }

@@ -467,13 +467,84 @@ class BatchingTest {
   }
 
   @Test
-  void doesNotQueueCallsBehindTooManyOthers() throws Exception {
+  void stopsCountingStuckCalls() throws Exception {
     busy();
     hold(Batcher.CALLS_MAX);
-    for (int i = 0; i < Batcher.CALLS_MAX; i++) {
+    for (int i = 0; i < Batcher.CALLS_MAX - (Batcher.CALLS_MIN - 1); i++) {
       received.take();
     }
-    assertUnary(this::put);
+    CompletableFuture<WriteResult> put = put();
+    clock.addAndGet(TimeUnit.SECONDS.toNanos(1));
+    waitUntil(() -> put.isDone() || received.stream().anyMatch(one -> one.operation().hasPut()));
+    received.stream().filter(one -> one.operation().hasPut()).forEach(Received::succeed);
+    put.join();
+  }
+
+  private Batcher batcher(ScriptedNode of) {
+    return client.engine().pool().at(of.name()).batcher(client.engine().batching().get());
+  }
+
+  /** Takes the window's free slots, and returns one of them. */
+  private CallWindow.Slot fillWindow() {
+    CallWindow.Slot slot = batcher(node).window().tryEnter();
+    waitUntil(() -> batcher(node).window().tryEnter() == null);
+    return slot;
+  }
+
+  @Test
+  void sendsWaitingCallsOldestFirstUnlessTheyHaveEnded() throws Exception {
+    busy();
+    CallWindow.Slot slot = fillWindow();
+    KindredException late =
+        failure(client.engine().within(Duration.ofMillis(50), Context.ROOT, this::put));
+    assertEquals(Status.Code.DEADLINE_EXCEEDED, late.code());
+    assertEquals(WriteOutcome.NOT_APPLIED, late.outcome());
+    put().cancel(true);
+    Context.CancellableContext context = Context.ROOT.withCancellation();
+    CompletableFuture<WriteResult> canceled = context.call(this::put);
+    context.cancel(null);
+    assertEquals(WriteOutcome.NOT_APPLIED, failure(canceled).outcome());
+    assertFalse(batcher(node).window().hasWaiting());
+
+    List<String> names = List.of("ann", "ben", "cem");
+    names.forEach(name -> client.put(Key.of("default", name), Value.of("v")));
+    slot.release();
+    for (String name : names) {
+      Received next = received.take();
+      assertEquals(name, next.operation().getPut().getKey().getKey().toStringUtf8());
+      next.succeed();
+    }
+    assertEquals(List.of(), node.puts);
+  }
+
+  @Test
+  void failsWaitingCallsAsNotAppliedWhenTheClientCloses() {
+    busy();
+    CallWindow.Slot slot = fillWindow();
+    List<CompletableFuture<WriteResult>> puts = new ArrayList<>();
+    while (puts.size() < 5_000) {
+      puts.add(put());
+    }
+    client.close();
+    slot.release();
+    puts.forEach(put -> assertEquals(WriteOutcome.NOT_APPLIED, failure(put).outcome()));
+  }
+
+  @Test
+  void movesWaitingCallsOffANodeThatDrains() {
+    try (ScriptedNode other = new ScriptedNode("batching-" + NAMES.incrementAndGet())) {
+      connect(builder -> builder.endpoints(node.name(), other.name()).directRouting(false));
+      put().join();
+      waitUntil(() -> client.engine().pool().at(node.name()).isReady());
+      CallWindow.Slot slot = fillWindow();
+      int before = node.puts.size();
+      List<CompletableFuture<WriteResult>> puts = List.of(put(), put(), put(), put());
+      waitUntil(batcher(node).window()::hasWaiting);
+      batcher(node).pause();
+      slot.release();
+      puts.forEach(CompletableFuture::join);
+      assertEquals(before, node.puts.size());
+    }
   }
 
   @Test
