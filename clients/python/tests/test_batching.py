@@ -28,6 +28,7 @@ from kindred import (
     Outcome,
     Reason,
     _batching,
+    _call_window,
 )
 from kindred.v1 import kv_pb2, types_pb2
 
@@ -103,6 +104,7 @@ def batchers(client: Any) -> list[Any]:
 async def _no_time_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(_batching, "STALL_S", math.inf)
     monkeypatch.setattr(_batching, "PAUSE_S", math.inf)
+    monkeypatch.setattr(_call_window, "STUCK_S", 600.0)
     monkeypatch.setattr(_batching, "STREAM_LIFETIME_S", 600.0)
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(64))
 
@@ -324,7 +326,76 @@ async def test_unsuitable_calls_stay_unary(node: BatchingNode, busy: Any) -> Non
     assert node.metadata[-1]["authorization"] == "Bearer new"
 
 
-@pytest.mark.parametrize(("limit", "value"), [("STALL_S", -1), ("PENDING_MAX", 1)])
+def fill_window(client: Any) -> tuple[Any, list[Any]]:
+    window = batchers(client)[0].window
+    return window, list(iter(window.try_enter, None))
+
+
+async def test_waiting_calls_go_out_oldest_first(node: BatchingNode, busy: Any) -> None:
+    client = await busy()
+    window, slots = fill_window(client)
+    calls: list[asyncio.Task[Any]] = []
+    for key in ("ann", "ben", "cem"):
+        calls.append(put(client, key))
+        await until(lambda: len(window.waiting) == len(calls))
+    window.leave(slots[0])
+    await asyncio.gather(*calls)
+    assert ([each.put.key.key for each in node.batched], node.received) == ([b"ann", b"ben", b"cem"], [])
+
+
+async def test_call_that_ends_while_it_waits_is_not_sent(node: BatchingNode, busy: Any) -> None:
+    client = await busy()
+    window, slots = fill_window(client)
+    error = await error_of(put(client.with_options(timeout=0.05), "late"))
+    assert (error.code, error.outcome) == (grpc.StatusCode.DEADLINE_EXCEEDED, Outcome.NOT_APPLIED)
+
+    cancellation = Cancellation()
+    call = put(client.with_cancellation(cancellation) if isinstance(client, Client) else client, "canceled")
+    await until(lambda: window.waiting)
+    cancellation.cancel()
+    call.cancel()
+    await until(lambda: not window.waiting)
+
+    call = put(client, "closed")
+    await until(lambda: window.waiting)
+    await awaited(client.close())
+    window.leave(slots[0])
+    assert (await error_of(call)).outcome is Outcome.NOT_APPLIED
+    assert (node.batched, node.received) == ([], [])
+
+
+async def test_window_skips_a_call_that_has_little_time_left() -> None:
+    window = _call_window.CallWindow()
+    slots = list(iter(window.try_enter, None))
+    late, patient = window.wait(0, lambda: None), window.wait(600, lambda: None)
+    window.leave(slots[0])
+    assert (late.slot, patient.slot) == (None, slots[0])
+
+
+async def test_stuck_calls_stop_counting(busy: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    client = await busy()
+    fill_window(client)
+    monkeypatch.setattr(_call_window, "STUCK_S", 0.01)
+    await put(client, "ann")
+
+
+async def test_waiting_call_leaves_a_node_that_drains(node: BatchingNode, make_client: MakeClient) -> None:
+    with BatchingNode() as other:
+        client = make_client(node, other, timeout=60, attempts=1, batching=True, direct_routing=False)
+        await put(client, "connect")
+        await until(lambda: all(map(client._operations.endpoints.is_ready, (0, 1))))
+        window, slots = fill_window(client)
+        calls = [put(client, f"key-{number}") for number in range(4)]
+        await until(lambda: len(window.waiting) + sum(each.done() for each in calls) == len(calls))
+        assert window.waiting
+        received = len(node.received)
+        batchers(client)[0]._pause()
+        window.leave(slots[0])
+        await asyncio.gather(*calls)
+        assert len(node.received) == received
+
+
+@pytest.mark.parametrize(("limit", "value"), [("STALL_S", -1), ("CALLS_MAX", 1)])
 async def test_calls_avoid_a_backlog(
     node: BatchingNode, busy: Any, monkeypatch: pytest.MonkeyPatch, limit: str, value: int
 ) -> None:

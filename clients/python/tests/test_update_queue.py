@@ -16,6 +16,6 @@ def update() -> Steps[None]:
 def test_a_nested_update_waits_for_a_limited_time(outer: float, inner: float, wait: float) -> None:
     world = World()
     queue = world.operations.updates
-    world.run(queue.run("a", outer, queue.run("a", inner, update())))
+    world.run(queue.run("a", outer, queue.run("a", inner, update(), lambda: False), lambda: True))
     assert world.pauses == [wait, 0]
     assert not queue._by_key

@@ -298,13 +298,13 @@ class Connections:
                 try:
                     channels = self._current()
                     make = channels.methods(step.endpoint)[step.method]
+                    is_for_lease = step.is_for_lease
+                    if step.batchable and not is_for_lease and self._transport.may_batch:
+                        return await self._call_in_window(make, step, flight, channels)
                     channels.monitor.begin(flight)
                     try:
-                        if step.is_for_lease:
+                        if is_for_lease:
                             return await self._call_for_lease(step, flight, channels.leases)
-                        if step.batchable and self._transport.may_batch:
-                            batcher = channels.batchers[step.endpoint]
-                            return flight.explain(await self._call_or_batch(make, step, flight, batcher))
                         return await _call(make, step, self.metadata(step.endpoint), flight)
                     finally:
                         channels.monitor.end(flight)
@@ -344,6 +344,27 @@ class Connections:
         finally:
             if leases.release(address, channel):
                 await channel.raw.close()
+
+    async def _call_in_window(self, make: Any, step: Call, flight: Flight, channels: _LoopChannels) -> Any:
+        batcher = channels.batchers[step.endpoint]
+        slot = batcher.window.try_enter()
+        try:
+            if slot is None:
+                started = time.monotonic()
+                slot = await batcher.wait(step.timeout)
+                # The client or the channel may have been closed.
+                make = self.methods(step.endpoint)[step.method]
+                works = self._endpoints.keeps_waiting_calls(step.endpoint)
+                if reply := batcher.after_wait(step, slot is not None, time.monotonic() - started, works):
+                    return reply
+                flight.restart(step.window)
+            channels.monitor.begin(flight)
+            try:
+                return flight.explain(await self._call_or_batch(make, step, flight, batcher))
+            finally:
+                channels.monitor.end(flight)
+        finally:
+            batcher.window.leave(slot)
 
     async def _call_or_batch(self, make: Any, step: Call, flight: Flight, batcher: AsyncBatcher) -> Any:
         metadata = self.metadata(step.endpoint)

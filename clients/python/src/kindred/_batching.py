@@ -18,6 +18,7 @@ from typing import Any
 
 import grpc
 
+from kindred._call_window import CALLS_MAX, CallWindow
 from kindred._failure import Failure, from_item_status
 from kindred._settings import Metadata
 from kindred._steps import Call
@@ -28,8 +29,6 @@ FIELDS = {"Get": "get", "Put": "put", "Delete": "delete", "Update": "update", "T
 
 # With fewer calls in flight, most messages would carry one operation.
 CALLS_MIN = 8
-# By default, a node runs at most 1,024 operations of a stream at once.
-PENDING_MAX = 512
 # Larger requests and responses would delay the calls behind them.
 REQUEST_BYTES_MAX = 4 * 1024
 RESPONSE_BYTES_MAX = 64 * 1024
@@ -50,6 +49,8 @@ _VALUE_RESPONSES = (kv_pb2.GetResponse, kv_pb2.UpdateResponse)
 
 UNSENT = object()
 """The reply to a queued call that wasn't executed, and that the caller must send as a unary RPC."""
+MOVED = object()
+"""The reply to a call whose endpoint failed while it waited. The caller must choose another endpoint."""
 _MALFORMED = Failure(grpc.StatusCode.INTERNAL, "the node returned neither a result nor an error")
 
 
@@ -110,6 +111,7 @@ class Batcher(ABC):
         self.stream: BatchStream | None = None
         """The stream that accepts calls."""
         self.closed = False
+        self.window = CallWindow()
         self._pending = 0
         """The number of calls on all streams, including abandoned calls that the node may be executing."""
         self._progress_at = 0.0
@@ -129,20 +131,35 @@ class Batcher(ABC):
         if isinstance(reply, _VALUE_RESPONSES) and reply.ByteSize() > RESPONSE_BYTES_MAX:
             self._values_paused_until = time.monotonic() + PAUSE_S
 
+    def after_wait(self, step: Call, has_slot: bool, waited: float, works: bool) -> object:
+        """Prepares a call that has waited in the window. Returns None to send it, or else its reply."""
+        step.waited = waited
+        step.timeout -= waited
+        if not has_slot or step.timeout <= 0:
+            message = "the call timed out behind the client's other calls"
+            return Failure(grpc.StatusCode.DEADLINE_EXCEEDED, message, sent=False)
+        # A stream fails when its node drains.
+        if step.may_move and (not works or time.monotonic() < self._paused_until):
+            return MOVED
+        if step.prepare is not None:
+            step.window = step.prepare(time.monotonic())
+        return None
+
     def _submit(self, step: Call, metadata: Metadata, wake: Callable[[], object]) -> BatchedCall | None:
         """Queues a call. Returns None if the call must be sent as a unary RPC."""
         now = time.monotonic()
-        if self.closed or not 0 < step.timeout < _TIMEOUT_MAX_S or self._pending >= PENDING_MAX:
+        if self.closed or not 0 < step.timeout < _TIMEOUT_MAX_S or self._pending >= CALLS_MAX:
             return None
         if not self._verified:
             if self._probe is None and now >= self._paused_until:
                 # No call may depend on a proxy or a mock that doesn't serve the Pipeline method.
                 self._probe = BatchStream(metadata, now, step.timeout)
+                self.window.set_probing(True)
                 self._start(self._probe)
             return None
         if not self._pending:
             self._progress_at = now
-        elif now - self._progress_at > STALL_S:
+        elif now - self._progress_at > STALL_S and not self._is_in_burst():
             return None
         request: Any = step.request
         if step.method in ("Get", "Update"):
@@ -172,6 +189,11 @@ class Batcher(ABC):
         elif len(stream.queue) == 1:
             stream.wake()
         return call
+
+    def _is_in_burst(self) -> bool:
+        """Returns True if the client itself may be why no result has arrived."""
+        is_unsent = self.stream is not None and len(self.stream.queue) == self._pending
+        return is_unsent or bool(self.window.waiting)
 
     def _abandon(self, call: BatchedCall, code: grpc.StatusCode = grpc.StatusCode.DEADLINE_EXCEEDED) -> None:
         """Fails a call, unless it has finished. If the call is still queued, it is never sent."""
@@ -255,6 +277,7 @@ class Batcher(ABC):
             self._verified = True
         if stream is self._probe:
             self._probe = None
+            self.window.set_probing(False)
         if stream is self.stream:
             self._retire()
         reply: object

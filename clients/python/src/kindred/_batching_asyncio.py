@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import math
+import threading
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from functools import partial
@@ -11,6 +13,7 @@ from typing import Any
 import grpc
 
 from kindred._batching import Batcher, BatchStream
+from kindred._call_window import Slot, Waiter
 from kindred._failure import Failure, from_rpc_error
 from kindred._monitor import Flight
 from kindred._settings import Metadata
@@ -21,6 +24,8 @@ Spawn = Callable[[Coroutine[Any, Any, Any]], "asyncio.Task[Any]"]
 # A stream is often canceled just before its event loop closes. gRPC logs an error in the next loop for every
 # event of the stream that arrives too late.
 _CANCEL_GRACE_S = 0.02
+# Waiting calls whose deadlines are this close share a timer, which makes a burst much cheaper.
+_TIMER_STEP_S = 0.01
 
 
 class AsyncBatcher(Batcher):
@@ -31,16 +36,47 @@ class AsyncBatcher(Batcher):
         self._pipeline = pipeline
         self._spawn = spawn
         self._loop = asyncio.get_running_loop()
+        self._stuck_check: asyncio.TimerHandle | None = None
+        self._timers: dict[int, tuple[asyncio.TimerHandle, set[Waiter]]] = {}
+
+    async def wait(self, timeout: float) -> Slot | None:
+        """Waits for a slot in the window. Returns None after the timeout."""
+        finished: asyncio.Future[None] = self._loop.create_future()
+        waiter = self.window.wait(timeout, partial(_finish, finished))
+        due = math.ceil((self._loop.time() + min(timeout, threading.TIMEOUT_MAX)) / _TIMER_STEP_S)
+        if due not in self._timers:
+            self._timers[due] = (self._loop.call_at(due * _TIMER_STEP_S, self._time_out, due), set())
+        timer, waiters = self._timers[due]
+        waiters.add(waiter)
+        if self._stuck_check is None:
+            self._check_stuck()
+        try:
+            await finished
+        except BaseException:
+            self.window.cancel(waiter)
+            self.window.leave(waiter.slot)
+            raise
+        finally:
+            waiters.remove(waiter)
+            if not waiters and not timer.cancelled():
+                timer.cancel()
+                del self._timers[due]
+        return waiter.slot
+
+    def _time_out(self, due: int) -> None:
+        timer, waiters = self._timers.pop(due)
+        timer.cancel()  # This tells the waiters that their entry is gone.
+        for waiter in waiters:
+            self.window.cancel(waiter)
+
+    def _check_stuck(self) -> None:
+        delay = self.window.check_stuck()
+        self._stuck_check = self._loop.call_later(delay, self._check_stuck) if self.window.waiting else None
 
     async def call(self, step: Call, metadata: Metadata, flight: Flight) -> Any:
         """Returns the reply to a call, or None at once if the call can't be batched."""
         finished: asyncio.Future[None] = self._loop.create_future()
-
-        def wake() -> None:
-            if not finished.done():
-                finished.set_result(None)
-
-        call = self._submit(step, metadata, wake)
+        call = self._submit(step, metadata, partial(_finish, finished))
         if call is None:
             return None
         flight.cancel = partial(self._abandon, call, grpc.StatusCode.CANCELLED)
@@ -103,3 +139,8 @@ class AsyncBatcher(Batcher):
     def _expire(self, stream: BatchStream) -> None:
         if stream is self.stream:
             self._retire()
+
+
+def _finish(finished: asyncio.Future[None]) -> None:
+    if not finished.done():
+        finished.set_result(None)

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from functools import partial
 from typing import Any
 
@@ -11,6 +13,7 @@ import grpc
 
 from kindred import _fork
 from kindred._batching import BatchedCall, Batcher, BatchStream
+from kindred._call_window import Slot
 from kindred._failure import Failure, from_rpc_error
 from kindred._monitor import Flight
 from kindred._settings import Metadata
@@ -55,6 +58,26 @@ class BlockingBatcher(Batcher):
         self._pipeline = pipeline
         self._wakeups = wakeups
         self._lock = threading.RLock()
+
+    def wait(self, timeout: float, covers: Callable[[Any], Any] | None) -> Slot | None:
+        """Waits for a slot in the window. Returns None after the timeout or a cancellation."""
+        deadline = time.monotonic() + timeout
+        finished = threading.Lock()
+        finished.acquire()
+        waiter = self.window.wait(timeout, partial(self._wakeups.wake, finished))
+        cancel = partial(self.window.cancel, waiter)
+        try:
+            with covers(_Canceler(cancel)) if covers else nullcontext():
+                while not waiter.done and (left := deadline - time.monotonic()) > 0:
+                    finished.acquire(timeout=min(left, self.window.check_stuck()))
+            cancel()
+        except BaseException:
+            cancel()
+            self.window.leave(waiter.slot)
+            raise
+        finally:
+            self._wakeups.ran(finished)
+        return waiter.slot
 
     def call(
         self, step: Call, metadata: Metadata, flight: Flight, covers: Callable[[Any], Any] | None

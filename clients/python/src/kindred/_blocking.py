@@ -317,11 +317,12 @@ class Connections:
             make = self.methods(step.endpoint)[step.method]
             if cancellation is not None and cancellation.cancelled:
                 return Failure(grpc.StatusCode.CANCELLED, _CANCELLED, sent=False)
+            is_for_lease = step.is_for_lease
+            if step.batchable and not is_for_lease and self._transport.may_batch:
+                return self._call_in_window(make, step, flight, cancellation)
             self._monitor.begin(flight)
-            if step.is_for_lease:
+            if is_for_lease:
                 return self._call_for_lease(step, flight, cancellation)
-            if step.batchable and self._transport.may_batch:
-                return self._call_or_batch(make, step, flight, cancellation)
             return _call(make, step, self.metadata(step.endpoint), flight, cancellation)
         except grpc.RpcError as error:
             return from_rpc_error(error)
@@ -346,6 +347,28 @@ class Connections:
         finally:
             if self._leases.release(address, channel):
                 channel.raw.close()
+
+    def _call_in_window(
+        self, make: Any, step: Call, flight: Flight, cancellation: Cancellation | None
+    ) -> Any:
+        batcher = self._batchers[step.endpoint]
+        slot = batcher.window.try_enter()
+        try:
+            if slot is None:
+                started = time.monotonic()
+                slot = batcher.wait(step.timeout, cancellation._covers if cancellation else None)
+                if cancellation is not None and cancellation.cancelled:
+                    return Failure(grpc.StatusCode.CANCELLED, _CANCELLED, sent=False)
+                # The client or the channel may have been closed.
+                make = self.methods(step.endpoint)[step.method]
+                works = self._endpoints.keeps_waiting_calls(step.endpoint)
+                if reply := batcher.after_wait(step, slot is not None, time.monotonic() - started, works):
+                    return reply
+                flight.restart(step.window)
+            self._monitor.begin(flight)
+            return self._call_or_batch(make, step, flight, cancellation)
+        finally:
+            batcher.window.leave(slot)
 
     def _call_or_batch(self, make: Any, step: Call, flight: Flight, cancellation: Cancellation | None) -> Any:
         batcher, metadata = self._batchers[step.endpoint], self.metadata(step.endpoint)

@@ -128,6 +128,10 @@ class Endpoints:
         is_connected = self.needs_verification(index) or self._states[index] is Reachability.READY
         return self.health[index].busy and is_connected and self.is_verified(index)
 
+    def keeps_waiting_calls(self, index: int) -> bool:
+        """Returns False if the calls that have waited for an endpoint should choose another one."""
+        return self.regions.allows(index) and (self._works(index) or self.may_lead(index))
+
     def ready(self, index: int) -> None:
         self._states[index] = Reachability.READY
 

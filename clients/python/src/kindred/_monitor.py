@@ -59,6 +59,10 @@ class Flight:
         self.message_due_at = math.inf
         """When the monitor cancels the stream. It is infinite unless the program is waiting for a message."""
 
+    def restart(self, window: float) -> None:
+        """Starts the time over for a call that has waited to be sent."""
+        self.window, self.started_at = window, time.monotonic()
+
     def expect_message(self, within: float) -> None:
         self.message_due_at = time.monotonic() + within
 

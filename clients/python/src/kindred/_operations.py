@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Any, NamedTuple, cast
 
 from kindred import _wire
 from kindred._attempts import Attempts, resending
-from kindred._batching import FIELDS
+from kindred._batching import FIELDS, MOVED
 from kindred._checks import check_options
 from kindred._default_levels import LinearizableBuckets
 from kindred._endpoints import Endpoints
@@ -354,6 +354,8 @@ class Operations:
                 yield Background(self._fetch_listed(listed, name))
             replicas = listed.replicas(name, bucket, key, batchable, to_leader)
         tried: list[int] = []
+        # A waiting call leaves a failed endpoint only once, because every endpoint may have failed.
+        left: Sequence[int] = ()
         origin: int | None = None
         # Backpressure can delay a pipelined write, so it has no start deadline and is never abandoned.
         monitored = self.endpoints.monitored and not (pipelined and request_id)
@@ -363,10 +365,10 @@ class Operations:
         while True:
             if pipelined and not tried:
                 endpoint = pipelined.endpoint
-            elif to_leader and replicas and not tried and self.endpoints.may_lead(replicas[0]):
+            elif to_leader and replicas and not (tried or left) and self.endpoints.may_lead(replicas[0]):
                 endpoint = replicas[0]
             else:
-                endpoint = self.endpoints.pick(replicas, tried, batchable)
+                endpoint = self.endpoints.pick(replicas, tried or left, batchable)
             health = self.endpoints.health[endpoint]
             is_unchecked = start is not None and now - health.ended_at > CLOCK_LIFETIME_S
             if (is_unchecked or cluster_clock.uploads.is_long(size)) and not health.ejected:
@@ -379,15 +381,22 @@ class Operations:
                 endpoint = yield from regions.near(origin, endpoint, deadline - now)
                 now = self.clock()
             upload = cluster_clock.uploads.begin(size, now, deadline - now) if size else None
-            window = math.inf
+            call = Call(method, request, endpoint, deadline - now, batchable, may_move=not left)
             if monitored and (attempts.left if attempts else settings.attempts) > 1:
                 # Reads and transactions are safe to resend at once.
-                window = start.prepare(now, upload.allowance if upload else 0.0) if start else 0.0
+                call.window = 0.0
+                if start:
+                    call.prepare = partial(start.prepare, upload=upload.allowance if upload else 0.0)
+                    call.window = call.prepare(now)
             try:
-                reply = yield Call(method, request, endpoint, deadline - now, batchable, (), window)
+                reply = yield call
             finally:
                 if upload:
                     cluster_clock.uploads.end(upload)
+            now += call.waited
+            if reply is MOVED:
+                left = (endpoint,)
+                continue
             if start and health.may_lead:
                 cluster_clock.slowest = max(cluster_clock.slowest, self.clock() - now)
             if not isinstance(reply, Failure):

@@ -34,6 +34,12 @@ class Call:
     trace: Trace = ()
     window: float = math.inf
     """How long the call must run before it is safe to resend."""
+    prepare: Callable[[float], float] | None = None
+    """Sets the start deadline again after a wait. It receives the time, and returns the new `window`."""
+    may_move: bool = False
+    """True if the call may get the reply `MOVED`."""
+    waited: float = 0.0
+    """Set to how long the call waited for its endpoint to have room."""
 
     @property
     def is_for_lease(self) -> bool:

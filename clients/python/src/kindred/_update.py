@@ -83,7 +83,7 @@ def update(
     if keep_expiry and (ttl is not None or expire_time is not None):
         raise InvalidRequestError("specify at most one of ttl, expire_time and keep_expiry")
     settings = operations.settings
-    races = _Races(operations)
+    in_function = False
     resolver = resolver or settings.resolvers.get(_wire.bucket_name(bucket))
     if read is not None and (read.on_conflict is OnConflict.PICK_LATEST or read.omit_data):
         # These options omit data that the read's context still covers, so the write would replace data that
@@ -91,6 +91,8 @@ def update(
         raise InvalidRequestError("update needs all versions and data: remove PICK_LATEST or omit_data")
 
     def run(read: ReadOptions | None) -> Steps[UpdateResult]:
+        nonlocal in_function
+        races = _Races(operations)
         for _ in _attempt_numbers(settings.update_attempts):
             races.start_attempt()
             if read is None:
@@ -98,7 +100,9 @@ def update(
             else:
                 seen = yield from operations.get(bucket, key, read, min_context)
             current = resolved(seen, resolver)
+            in_function = True
             wanted = yield Apply(change, current)
+            in_function = False
             if wanted is KEEP:
                 return UpdateResult(current, seen.context, 0)
             value = None if wanted is DELETE else _wire.value_of(wanted)
@@ -138,7 +142,8 @@ def update(
             context=seen.context,
         ) from lost
 
-    return (yield from operations.updates.run((bucket, _wire.key_bytes(key)), settings.timeout, run(read)))
+    name = (bucket, _wire.key_bytes(key))
+    return (yield from operations.updates.run(name, settings.timeout, run(read), lambda: in_function))
 
 
 def _merge_siblings(

@@ -1,7 +1,8 @@
 """Runs a client's updates of one key one after another.
 
-If they raced, each would store and read the siblings of all the others. Correctness never depends on this
-order, so every wait has a limit. That keeps a nested update or a stuck function from blocking the key.
+If they raced, each would store and read the siblings of all the others. The queue only saves work, so it
+must not fail an update. Every wait has a limit, which keeps a nested update or a stuck function from
+blocking the key, and an update's timeout starts after its wait.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ _HOLD_MAX_S = 1.0
 @dataclass(eq=False, slots=True)
 class _Place:
     hold: float
+    in_function: Callable[[], bool]
     waiting: Future[None] = field(default_factory=Future)
     """Canceled to end the wait."""
     overdue_at: float | None = None
@@ -35,9 +37,14 @@ class UpdateQueue:
         self._lock = threading.RLock()
         self._by_key: dict[Hashable, list[_Place]] = {}
 
-    def run(self, key: Hashable, timeout: float, update: Steps[T]) -> Steps[T]:
-        """Runs `update` when it is first in the queue, is canceled, or has waited for half of `timeout`."""
-        place = _Place(min(_HOLD_MAX_S, timeout / 4))
+    def run(
+        self, key: Hashable, timeout: float, update: Steps[T], in_function: Callable[[], bool]
+    ) -> Steps[T]:
+        """Runs `update` when it is first in the queue, is canceled, or has waited for half of `timeout`.
+
+        `in_function` returns True while the caller's function runs.
+        """
+        place = _Place(min(_HOLD_MAX_S, timeout / 4), in_function)
         give_up_at = self._clock() + timeout / 2
         try:
             with self._lock:
@@ -69,4 +76,9 @@ class UpdateQueue:
                 if now < first.overdue_at or len(queue) == 1:
                     return first.overdue_at
                 queue.pop(0)
+                # A slow function releases all updates at once. If they passed it one by one, the later ones
+                # would read its sibling.
+                if first.in_function():
+                    while queue:
+                        queue.pop(0).waiting.cancel()
             return now
