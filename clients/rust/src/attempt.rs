@@ -70,7 +70,7 @@ macro_rules! send_for_lease {
 }
 
 /// Returns true if a touch or delete has the form in which a lock's holder renews or releases it.
-fn is_lease_call(context: &[u8], options: Option<&proto::WriteOptions>) -> bool {
+pub(crate) fn is_lease_call(context: &[u8], options: Option<&proto::WriteOptions>) -> bool {
     let level = proto::ConsistencyLevel::Linearizable.into();
     let strength = Some(proto::write_options::Strength::Consistency(level));
     !context.is_empty() && options.is_some_and(|options| options.strength == strength)

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use crate::batcher_stream::{BatchStream, Queued, Waiter, lock};
+use crate::call_window::CallWindow;
 use crate::connection::{Authorization, Transport};
 use crate::proto::{self, mutation, operation::Op, operation_result, put_request::Expiry};
 use crate::status;
@@ -50,6 +51,7 @@ const TIMING: Timing = Timing {
 
 /// Combines the concurrent calls to one endpoint.
 pub(crate) struct Batcher {
+    pub(crate) window: CallWindow,
     authorization: Authorization,
     /// The number of first attempts in flight, whether or not they are batched.
     in_flight: AtomicUsize,
@@ -91,6 +93,7 @@ impl Batcher {
     pub(crate) fn new(authorization: Authorization) -> Self {
         let now = Instant::now();
         Self {
+            window: CallWindow::new(),
             authorization,
             in_flight: AtomicUsize::new(0),
             permits: Arc::new(Semaphore::new(CALLS_MAX)),
@@ -115,6 +118,11 @@ impl Batcher {
 
     pub(crate) fn in_flight(&self) -> usize {
         self.in_flight.load(Ordering::Relaxed)
+    }
+
+    /// Returns true if a stream has failed recently, as it does when its node drains.
+    pub(crate) fn is_paused(&self) -> bool {
+        matches!(lock(&self.state).support, Support::Unverified { probe_at } if Instant::now() < probe_at)
     }
 
     #[cfg(test)]
@@ -154,12 +162,15 @@ impl Batcher {
         };
         let stream = if is_probe {
             state.support = Support::Probing;
+            self.window.set_probing(true);
             BatchStream::new(None, token, lifetime)
         } else {
             if now < state.values_paused_until && returns_value(&call.operation) {
                 return;
             }
             if let Some(stream) = &state.stream {
+                // During a burst, it can take the client itself that long to get from a result to the next call.
+                let stall = (!self.window.has_waiting()).then_some(stall);
                 match stream.offer(call, &token, stall) {
                     Some(declined) => call = declined,
                     None => return,
@@ -176,7 +187,7 @@ impl Batcher {
         let driver = Driver {
             state: Arc::clone(&self.state),
             stream,
-            is_probe,
+            probing: is_probe.then(|| self.window.clone()),
             ending: Err(Status::unknown("the client's runtime has shut down")),
         };
         let mut drivers = lock(&self.drivers);
@@ -249,7 +260,8 @@ impl Drop for InFlight<'_> {
 struct Driver {
     state: Arc<Mutex<State>>,
     stream: Arc<BatchStream>,
-    is_probe: bool,
+    /// The window that stays narrow until this stream ends, if the stream is a probe.
+    probing: Option<CallWindow>,
     ending: Result<(), Status>,
 }
 
@@ -266,8 +278,11 @@ impl Drop for Driver {
             state.pause();
             drop(state);
             self.stream.fail(status);
-        } else if self.is_probe && state.support == Support::Probing {
+        } else if self.probing.is_some() && state.support == Support::Probing {
             state.support = Support::Verified;
+        }
+        if let Some(window) = &self.probing {
+            window.set_probing(false);
         }
     }
 }

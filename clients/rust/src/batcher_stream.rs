@@ -163,10 +163,15 @@ impl BatchStream {
 
     /// Queues a call, or returns it if it needs a new stream. Drops the call if it has another token, or if the stream
     /// has waited for a result for at least `stall`.
-    pub(crate) fn offer(&self, call: Queued, token: &Token, stall: Duration) -> Option<Queued> {
+    pub(crate) fn offer(
+        &self,
+        call: Queued,
+        token: &Token,
+        stall: Option<Duration>,
+    ) -> Option<Queued> {
         let now = Instant::now();
         let mut calls = lock(&self.calls);
-        if !calls.is_idle() && now >= calls.progress_at + stall {
+        if !calls.is_idle() && stall.is_some_and(|stall| now >= calls.progress_at + stall) {
             return None;
         }
         // The timer that retires the stream is late if the process was paused.

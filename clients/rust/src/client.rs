@@ -407,6 +407,7 @@ impl Client {
             request.key(),
             budget,
             resend,
+            request.is_batchable(),
             |attempt, unknown| {
                 let mut request = request.clone();
                 if unknown {

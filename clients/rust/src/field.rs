@@ -158,6 +158,7 @@ impl Field {
             &self.key,
             budget,
             resend,
+            true,
             |attempt, _| send(attempt, std::mem::replace(&mut is_retry, true)),
         )
         .await

@@ -64,6 +64,7 @@ mod bucket;
 mod bucket_streams;
 mod bucket_writes;
 mod builder;
+mod call_window;
 mod client;
 mod cluster_choice;
 mod codec;

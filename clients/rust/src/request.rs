@@ -31,6 +31,11 @@ pub trait Request: Clone + Send + Sync + 'static {
         0
     }
 
+    /// Returns true if the request may share a stream with other calls.
+    fn is_batchable(&self) -> bool {
+        true
+    }
+
     /// Sets the causal context. A read returns at least the versions that the context covers, and a write replaces
     /// those versions.
     fn continue_from(&mut self, seen: &Context);
@@ -254,6 +259,11 @@ impl Request for proto::DeleteRequest {
     type Output = PutResult;
     const KIND: Kind = Kind::Write;
 
+    fn is_batchable(&self) -> bool {
+        !matches!(&self.causality, Some(proto::delete_request::Causality::Context(context))
+            if crate::attempt::is_lease_call(context, self.options.as_ref()))
+    }
+
     fn key(&self) -> &proto::Key {
         key_of(self.key.as_ref())
     }
@@ -297,6 +307,10 @@ impl Request for proto::DeleteRequest {
 impl Request for proto::TouchRequest {
     type Output = TouchResult;
     const KIND: Kind = Kind::Write;
+
+    fn is_batchable(&self) -> bool {
+        false
+    }
 
     fn key(&self) -> &proto::Key {
         key_of(self.key.as_ref())

@@ -7,6 +7,7 @@ use tonic::Code;
 
 use crate::attempt::Attempt;
 use crate::backoff::Backoff;
+use crate::call_window::Slot;
 use crate::cluster_choice::CLUSTER_HEADER;
 use crate::connection::{Connection, Endpoint};
 use crate::ejection_policy::Load;
@@ -72,6 +73,32 @@ impl Attempts {
             {
                 return Ok(connection);
             }
+        }
+    }
+
+    /// Waits until the endpoint of a batchable first attempt has room for it. If the endpoint fails during the wait, the
+    /// attempt moves to another one. It moves only once, because every endpoint may have failed.
+    async fn wait_for_slot(
+        &mut self,
+        endpoints: &Endpoints,
+        mut connection: Connection,
+    ) -> Result<(Connection, Option<Slot>), Error> {
+        loop {
+            let endpoint = Arc::clone(&connection.endpoint);
+            let Some(slot) = endpoint.batcher.window.wait(self.budget.deadline).await else {
+                let message = "the call timed out behind the client's other calls";
+                return Err(Error::local(self.kind, Code::DeadlineExceeded, message));
+            };
+            let is_healthy = endpoint.may_lead()
+                && endpoints.regions.allows(&endpoint.address)
+                && !endpoint.batcher.is_paused();
+            if is_healthy || self.failed_at.is_some() {
+                return Ok((endpoint.connection().unwrap_or(connection), Some(slot)));
+            }
+            drop(slot);
+            self.failed_at = Some(endpoint.address.clone());
+            self.made -= 1;
+            connection = self.connection(endpoints, None).await?;
         }
     }
 
@@ -186,7 +213,15 @@ where
     F: Future<Output = Result<T, Error>> + Send,
 {
     let attempt = move |connection, remaining, unknown, _| attempt(connection, remaining, unknown);
-    run_attempts(kind, budget, endpoints, replica, kind.into(), attempt)
+    run_attempts(
+        kind,
+        budget,
+        endpoints,
+        replica,
+        kind.into(),
+        false,
+        attempt,
+    )
 }
 
 /// Works like [`run`]. The retries of a CRDT update stay in the region of an attempt that may have been applied.
@@ -196,6 +231,7 @@ pub(crate) async fn run_attempts<T, F>(
     endpoints: &Endpoints,
     replica: Option<Arc<Endpoint>>,
     resend: Resend,
+    is_batchable: bool,
     mut attempt: impl FnMut(Connection, Duration, bool, StartDeadline) -> F + Send,
 ) -> Result<T, Error>
 where
@@ -227,8 +263,17 @@ where
             }
             (connection, _) => connection,
         };
-        let result = match connection {
-            Ok(connection) => {
+        let admitted = match connection {
+            Ok(connection) if is_batchable && attempts.made == 1 => {
+                match connection.endpoint.batcher.window.try_enter() {
+                    None => Box::pin(attempts.wait_for_slot(endpoints, connection)).await,
+                    slot => Ok((connection, slot)),
+                }
+            }
+            connection => connection.map(|connection| (connection, None)),
+        };
+        let result = match admitted {
+            Ok((connection, _slot)) => {
                 if matches!(resend, Resend::Crdt { .. }) && !attempts.unknown {
                     origin = Some(Arc::clone(&connection.endpoint));
                 }
@@ -275,6 +320,7 @@ pub(crate) async fn on_key<T, F>(
     key: &proto::Key,
     budget: Budget,
     resend: Resend,
+    is_batchable: bool,
     mut send: impl FnMut(Attempt, bool) -> F + Send,
 ) -> Result<T, Error>
 where
@@ -282,7 +328,7 @@ where
 {
     let trace = client.inner.trace();
     let mut replica = client.replica_for(key, budget, Route::Call(kind)).await;
-    let mut may_batch = client.inner.batching;
+    let mut may_batch = is_batchable && client.inner.batching;
     let endpoints = &client.inner.endpoints;
     if replica.is_none() && endpoints.are_busy() {
         replica = endpoints.next_listed();
@@ -297,6 +343,7 @@ where
         endpoints,
         replica,
         resend,
+        may_batch,
         |connection, _, unknown, start| {
             let attempt = Attempt {
                 connection: connection.clone(),

@@ -101,8 +101,15 @@ impl Client {
             }
         };
         let endpoints = &self.inner.endpoints;
-        let read =
-            retry::run_attempts(Kind::Read, budget, endpoints, None, Resend::AtOnce, attempt);
+        let read = retry::run_attempts(
+            Kind::Read,
+            budget,
+            endpoints,
+            None,
+            Resend::AtOnce,
+            false,
+            attempt,
+        );
         let results = read.await?.results;
         Ok(keys
             .iter()
@@ -134,7 +141,16 @@ impl Client {
             request.options.get_or_insert_default().retry = retry.replace(true);
             attempt.transact(request)
         };
-        retry::on_key(self, Kind::Write, key, self.inner.budget(), resend, send).await
+        retry::on_key(
+            self,
+            Kind::Write,
+            key,
+            self.inner.budget(),
+            resend,
+            true,
+            send,
+        )
+        .await
     }
 }
 

@@ -1,10 +1,11 @@
 //! Runs a client's updates of one key one after another. If they raced, each would store and read the siblings of all
 //! the others.
 //!
-//! Correctness never depends on this order, so every wait has a limit. That keeps a stuck function, or a future that is
-//! no longer polled, from blocking the key.
+//! The queue only saves work, so it must not fail an update. Every wait has a limit, which keeps a stuck function, or a
+//! future that is no longer polled, from blocking the key, and an update's timeout starts after its wait.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -19,18 +20,33 @@ const HOLD_MAX: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct UpdateQueue(Mutex<HashMap<Key, Queue>>);
 
+#[derive(Default)]
+struct Entry {
+    start: Notify,
+    is_in_function: AtomicBool,
+}
+
 struct Queue {
-    updates: VecDeque<Arc<Notify>>,
+    updates: VecDeque<Arc<Entry>>,
     /// When the first update became the first.
     since: Instant,
 }
 
 impl Queue {
     fn advance(&mut self) {
-        self.updates.pop_front();
+        // A slow function releases all updates at once. If they passed it one by one, the later ones would read its sibling.
+        if self
+            .updates
+            .pop_front()
+            .is_some_and(|first| first.is_in_function.load(Ordering::Relaxed))
+        {
+            self.updates
+                .drain(..)
+                .for_each(|other| other.start.notify_one());
+        }
         self.since = Instant::now();
         if let Some(first) = self.updates.front() {
-            first.notify_one();
+            first.start.notify_one();
         }
     }
 }
@@ -39,16 +55,26 @@ impl Queue {
 pub(crate) struct Place<'a> {
     owner: &'a UpdateQueue,
     key: &'a Key,
-    start: Arc<Notify>,
+    entry: Arc<Entry>,
+}
+
+impl Place<'_> {
+    /// Runs the caller's function.
+    pub(crate) fn in_function<T>(&self, function: impl FnOnce() -> T) -> T {
+        self.entry.is_in_function.store(true, Ordering::Relaxed);
+        let result = function();
+        self.entry.is_in_function.store(false, Ordering::Relaxed);
+        result
+    }
 }
 
 impl UpdateQueue {
-    /// Waits until the update is first in the queue, or half of its timeout has elapsed.
+    /// Waits until the update is first in the queue, or has waited for half of its timeout.
     pub(crate) async fn enter<'a>(&'a self, key: &'a Key, timeout: Duration) -> Place<'a> {
         let place = Place {
             owner: self,
             key,
-            start: Arc::default(),
+            entry: Arc::default(),
         };
         let since = Instant::now();
         let (hold, give_up) = (HOLD_MAX.min(timeout / 4), since + timeout / 2);
@@ -58,13 +84,13 @@ impl UpdateQueue {
             let queue = queues
                 .entry(key.clone())
                 .or_insert(Queue { updates, since });
-            queue.updates.push_back(Arc::clone(&place.start));
+            queue.updates.push_back(Arc::clone(&place.entry));
             if queue.updates.len() == 1 {
                 return place;
             }
         }
         while let Some(next_check) = self.skip_overdue(key, hold) {
-            let started = timeout_at(next_check.min(give_up), place.start.notified()).await;
+            let started = timeout_at(next_check.min(give_up), place.entry.start.notified()).await;
             if started.is_ok() || Instant::now() >= give_up {
                 break;
             }
@@ -93,7 +119,7 @@ impl Drop for Place<'_> {
         let Some(queue) = queues.get_mut(self.key) else {
             return;
         };
-        let is_this = |other: &Arc<Notify>| Arc::ptr_eq(other, &self.start);
+        let is_this = |other: &Arc<Entry>| Arc::ptr_eq(other, &self.entry);
         if queue.updates.front().is_some_and(is_this) {
             queue.advance();
         } else {

@@ -106,14 +106,15 @@ impl<'a> Updater<'a> {
 
     /// Runs the update, starting from a state that includes `seen`.
     pub(crate) async fn run(
-        &self,
+        mut self,
         seen: Option<Context>,
         mut change: impl FnMut(Option<&Value>) -> Result<Change, Error> + Send,
     ) -> Result<Updated, Error> {
         self.read.check_complete()?;
         let not_applied = |error: Error| error.with_outcome(Some(Outcome::NotApplied));
         let inner = &self.client.inner;
-        let _place = inner.updates.enter(&self.key, inner.timeout).await;
+        let place = inner.updates.enter(&self.key, inner.timeout).await;
+        self.budget = inner.budget();
         let mut races = Races::until(self.budget.deadline);
         loop {
             races.begin_round();
@@ -128,7 +129,10 @@ impl<'a> Updater<'a> {
             };
             let is_linearizable = found.revision().is_some();
             let current = self.resolve(found, false).map_err(not_applied)?;
-            let value = match change(current.value.as_ref()).map_err(not_applied)? {
+            let value = match place
+                .in_function(|| change(current.value.as_ref()))
+                .map_err(not_applied)?
+            {
                 Change::Keep => return Ok(current),
                 Change::Put(value) => Some(value),
                 Change::Delete => None,

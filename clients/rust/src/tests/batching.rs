@@ -12,6 +12,7 @@ use tonic::{Code, Status};
 use super::node::{Node, Reply, failure};
 use super::{Op, OpResult, client_of, found, request_id, stored};
 use crate::batcher::{CALLS_MAX, CALLS_MIN, Timing};
+use crate::call_window::{CallWindow, Slot};
 use crate::proto::{self, ErrorReason, WriteOutcome};
 use crate::retry::Budget;
 use crate::{Client, ClientBuilder, Outcome, request};
@@ -101,6 +102,7 @@ pub(super) async fn start<F: IntoFuture>(operation: F) -> Pin<Box<F::IntoFuture>
 fn set_timing(client: &Client, node: &Node, timing: Timing) {
     let endpoint = client.inner.endpoints.at(&node.address, None).unwrap();
     endpoint.batcher.set_timing(timing);
+    endpoint.batcher.window.set_stuck(LONG);
 }
 
 /// Sends a call that replaces the current stream with one that is retired immediately.
@@ -354,9 +356,84 @@ async fn streams_are_limited_in_bytes_and_calls() {
     for put in puts {
         put.await.unwrap();
     }
-    assert_eq!(batched_and_unary(&node, "key"), (CALLS_MAX, 1));
+    assert_eq!(batched_and_unary(&node, "key"), (CALLS_MAX + 1, 0));
     // One stream is the probe, and the 1.5 MB of values need three more.
     assert!(node.pipelines.lock().unwrap().tokens.len() >= 4);
+}
+
+/// Takes the free slots of a node's window.
+fn fill_window(client: &Client, node: &Node) -> (CallWindow, Vec<Slot>) {
+    let endpoint = client.inner.endpoints.at(&node.address, None).unwrap();
+    let window = endpoint.batcher.window.clone();
+    let slots = std::iter::from_fn(|| window.try_enter()).collect();
+    (window, slots)
+}
+
+#[tokio::test]
+async fn waiting_calls_go_out_oldest_first_unless_they_have_ended() {
+    let node = node().await;
+    let (client, _held) = batching(&node, client_of(&[&node])).await;
+    let (window, mut slots) = fill_window(&client, &node);
+    drop(start(client.put("default", "canceled", "")).await);
+    let put = proto::PutRequest {
+        key: Some(request::key("default", "late")),
+        ..proto::PutRequest::default()
+    };
+    let budget = Budget {
+        attempts: 4,
+        deadline: tokio::time::Instant::now() + Duration::from_millis(50),
+    };
+    let error = client.call_within(put, budget).await.unwrap_err();
+    assert_eq!(error.code(), Code::DeadlineExceeded);
+    assert_eq!(error.outcome(), Some(Outcome::NotApplied));
+    assert!(!window.has_waiting());
+
+    let before = node.received().len();
+    let mut puts = Vec::new();
+    for key in ["dropped", "ann", "ben"] {
+        puts.push(start(client.put("default", key, "")).await);
+    }
+    slots.pop();
+    // This call already has the slot, and must pass it on.
+    drop(puts.remove(0));
+    for put in puts {
+        put.await.unwrap();
+    }
+    let received = node.received();
+    assert_eq!(
+        received[before..].iter().map(name).collect::<Vec<_>>(),
+        ["ann", "ben"]
+    );
+    assert_eq!(batched_and_unary(&node, "ben"), (1, 0));
+}
+
+#[tokio::test]
+async fn stuck_calls_stop_counting() {
+    let node = node().await;
+    let (client, _held) = batching(&node, client_of(&[&node])).await;
+    let (window, _slots) = fill_window(&client, &node);
+    window.set_stuck(Duration::from_millis(10));
+    client.put("default", "key", "").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_waiting_call_leaves_a_node_whose_stream_has_failed() {
+    let (failed, other) = (node().await, node().await);
+    let builder = client_of(&[&failed, &other]).timeout(LONG);
+    let client = builder.connect().await.unwrap();
+    set_timing(&client, &failed, FROZEN);
+    let endpoint = client.inner.endpoints.at(&failed.address, None).unwrap();
+    until(|| endpoint.is_usable()).await;
+    let (window, mut slots) = fill_window(&client, &failed);
+    let mut gets = JoinSet::new();
+    for _ in 0..4 {
+        gets.spawn(client.get("default", "key").into_future());
+    }
+    until(|| window.has_waiting()).await;
+    endpoint.batcher.invalid_result();
+    slots.pop();
+    assert!(gets.join_all().await.iter().all(Result::is_ok));
+    assert_eq!(batched_and_unary(&failed, "key"), (0, 0));
 }
 
 #[tokio::test]
