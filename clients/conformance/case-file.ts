@@ -88,6 +88,8 @@ export interface ScriptStep {
   readonly cluster?: string | undefined;
   /** Makes the node serve watches, scans and pipelines that go silent. See frozen-streams.ts. */
   readonly freezes?: true | undefined;
+  /** Makes the node serve puts in streams too, and respond to none until shortly after this many have arrived. */
+  readonly holds?: number | undefined;
   /** Makes the node serve watches. A call uses one reply when it starts, and a new watch uses another after `synced`. */
   readonly interrupts?: true | undefined;
   /** Makes the node report that the first of `members` leads. If it was `rolled-back` since, it rejects transactions in a stream. */
@@ -278,6 +280,7 @@ const step: z.ZodType<Step> = z.union([
     leads: z.enum(['current', 'rolled-back']).optional(),
     cluster: z.string().optional(),
     freezes: z.literal(true).optional(),
+    holds: z.number().int().positive().optional(),
     interrupts: z.literal(true).optional(),
     members: z
       .array(z.strictObject({ at: z.string(), identity: z.union([nodeName, z.literal('foreign')]) }))

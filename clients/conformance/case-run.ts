@@ -94,6 +94,7 @@ class CaseRun {
         cluster: step.cluster,
         leads: step.leads,
         freezes: step.freezes,
+        holds: step.holds,
         interrupts: step.interrupts,
         members: step.members && (await this.#bed.placed(step.members)),
       });

@@ -36,6 +36,7 @@ import { clusterHeader } from '../../src/grpc-server/incoming-call.ts';
 import { durationOfMs } from '../../src/grpc-server/protobuf-time.ts';
 import { reject, ScriptedServer } from '../../test/support/grpc/scripted-server.ts';
 import { frozenPipeline, frozenScan, frozenWatch } from './frozen-streams.ts';
+import { HeldPuts, pipelineOfPuts } from './held-puts.ts';
 import type { JsonObject } from './template.ts';
 
 /** One scripted response. Requests after the end of the script succeed. */
@@ -72,6 +73,7 @@ interface Features {
   readonly clockOffsetMicros?: number | undefined;
   readonly cluster?: string | undefined;
   readonly freezes?: boolean | undefined;
+  readonly holds?: number | undefined;
   readonly interrupts?: boolean | undefined;
   readonly leads?: 'current' | 'rolled-back' | undefined;
   readonly members?: readonly PlacementNode[] | undefined;
@@ -89,6 +91,8 @@ interface Received {
   readonly attemptsBefore: number;
   /** The UID of the cluster that the call names. */
   readonly cluster: string;
+  /** True if the request arrived while the node was holding back its responses. */
+  readonly isHeld: boolean;
   /** The time since the previous request. */
   readonly afterMs: number;
 }
@@ -139,7 +143,7 @@ const services = [
 export class ScriptedNode {
   readonly #server = new ScriptedServer(services, {
     get: this.#handler('Get', () => ({ state: 3, context, report })),
-    put: this.#handler('Put', () => written),
+    put: (request: PutRequest, call: CallContext) => this.#put('Put', request, call),
     delete: this.#handler('Delete', () => written),
     touch: this.#handler('Touch', () => ({ applied: true, context, report })),
     update: this.#handler('Update', () => ({ context, report, value: {} })),
@@ -174,15 +178,18 @@ export class ScriptedNode {
       this.#nextReply(call);
       return frozenScan(request, call);
     }),
-    pipeline: (requests: AsyncIterable<PipelineRequest>, call: CallContext) =>
-      this.#features.leads
+    pipeline: (requests: AsyncIterable<PipelineRequest>, call: CallContext) => {
+      if (this.#held) return pipelineOfPuts(requests, (put) => this.#put('Pipeline', put, call));
+      return this.#features.leads
         ? this.#transactions(requests, call)
-        : this.#stream(frozenPipeline)(requests, call),
+        : this.#stream(frozenPipeline)(requests, call);
+    },
   });
   #replies: ScriptedReply[] = [];
   #received: Received[] = [];
   #lastMs = 0;
   #features: Features = {};
+  #held: HeldPuts | undefined;
 
   static async listen(credentials?: ServerCredentials): Promise<ScriptedNode> {
     const node = new ScriptedNode();
@@ -201,6 +208,7 @@ export class ScriptedNode {
   /** Sets the next responses, and clears the recorded requests. */
   follow(replies: readonly ScriptedReply[], features: Features = {}): void {
     this.#features = features;
+    this.#held = features.holds === undefined ? undefined : new HeldPuts(features.holds);
     this.#replies = [...replies];
     this.#received = [];
     this.#lastMs = performance.now();
@@ -226,6 +234,12 @@ export class ScriptedNode {
       const changes = { ...(isLinearizable && linearizable), ...(hasSiblings && withSiblings) };
       return { ...respond(request), ...changes, paddingBytes };
     };
+  }
+
+  async #put(method: string, request: PutRequest, call: CallContext): Promise<object> {
+    const response = this.#handler(method, () => written)(request, call);
+    await this.#held?.hold();
+    return response;
   }
 
   #requireOwnCluster(call: CallContext): void {
@@ -286,6 +300,7 @@ export class ScriptedNode {
       hasStartAfter: startAfterMicros !== undefined,
       attemptsBefore: Number(metadata.get('grpc-previous-rpc-attempts') ?? 0),
       cluster: metadata.get(clusterHeader) ?? '',
+      isHeld: this.#held?.isHolding === true,
       afterMs: nowMs - this.#lastMs,
     });
     this.#lastMs = nowMs;
