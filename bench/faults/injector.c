@@ -1,6 +1,8 @@
 // Runs a server with a disk that can be slowed down and a network that can drop packets:
 //
-//   injector CONTROL_FILE fsync|read PROGRAM ARGUMENT...
+//   injector CONTROL_FILE fsync|dsync|read PROGRAM ARGUMENT...
+//
+// `dsync` delays fsync calls and also every pwrite to a file with O_DSYNC.
 //
 // The server keeps this process ID, and a child process injects the faults. A seccomp filter hands
 // only the chosen system calls to that child. Unlike LD_PRELOAD, this also works for Go programs,
@@ -60,6 +62,16 @@ static void set_loss(int server, unsigned percent) {
   }
 }
 
+static int has_dsync(int server, int number) {
+  int copy = syscall(SYS_pidfd_getfd, server, number, 0);
+  // The server has closed the file, or has been killed.
+  if (copy < 0 && (errno == EBADF || errno == ESRCH)) return 0;
+  if (copy < 0) err(1, "could not access the server's files");
+  int flags = fcntl(copy, F_GETFL);
+  close(copy);
+  return flags & O_DSYNC;
+}
+
 static void resume(int listener, __u64 id) {
   struct seccomp_notif_resp response = {.id = id, .flags = SECCOMP_USER_NOTIF_FLAG_CONTINUE};
   // ENOENT means that the caller has been killed.
@@ -90,6 +102,8 @@ static void inject(int server, int listener, volatile struct control *control) {
       // An accepted socket inherits its listener's filter, but an outgoing one needs its own.
       if (loss > 0) set_loss(server, loss);
       resume(listener, call.id);
+    } else if (call.data.nr == SYS_pwrite64 && !has_dsync(server, call.data.args[0])) {
+      resume(listener, call.id);
     } else {
       waiting[next % waiting_max].id = call.id;
       waiting[next++ % waiting_max].since_nanos = now_nanos();
@@ -98,13 +112,14 @@ static void inject(int server, int listener, volatile struct control *control) {
 }
 
 int main(int count, char **arguments) {
-  if (count < 4) errx(2, "usage: injector CONTROL_FILE fsync|read PROGRAM ARGUMENT...");
+  if (count < 4) errx(2, "usage: injector CONTROL_FILE fsync|dsync|read PROGRAM ARGUMENT...");
   int file = open(arguments[1], O_RDONLY | O_CLOEXEC);
   struct control *control = mmap(NULL, sizeof *control, PROT_READ, MAP_SHARED, file, 0);
   if (control == MAP_FAILED) err(1, "could not map %s", arguments[1]);
-  int reads = strcmp(arguments[2], "read") == 0;
+  int reads = strcmp(arguments[2], "read") == 0, writes = strcmp(arguments[2], "dsync") == 0;
   struct sock_filter code[] = {
       BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
+      BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, writes ? SYS_pwrite64 : SYS_connect, 4, 0),
       BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, reads ? SYS_pread64 : SYS_fsync, 3, 0),
       BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, reads ? SYS_preadv : SYS_fdatasync, 2, 0),
       BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_connect, 1, 0),

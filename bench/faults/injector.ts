@@ -11,7 +11,7 @@ export interface Injector {
   set(faults: { readonly delayMs?: number; readonly lossPercent?: number }): void;
 }
 
-export async function createInjector(parent: string, delayed: 'fsync' | 'read'): Promise<Injector> {
+export async function createInjector(parent: string, delayed: 'fsync' | 'dsync' | 'read'): Promise<Injector> {
   if (process.platform !== 'linux') throw new Error('injecting faults requires Linux and a C compiler');
   const directory = mkdtempSync(join(parent, 'injector-'));
   const [program, control] = [join(directory, 'injector'), join(directory, 'control')];

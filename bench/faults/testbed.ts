@@ -79,7 +79,8 @@ export class Testbed {
   }
 
   static async start(session: Session, name: string, options: TestbedOptions): Promise<Testbed> {
-    const injector = await createInjector(session.directory, 'fsync');
+    // etcd has no file with O_DSYNC, and inspecting its many writes would slow it down.
+    const injector = await createInjector(session.directory, options.store === 'etcd' ? 'fsync' : 'dsync');
     const place = {
       directory: join(session.directory, name),
       commandPrefix: (node: number) => (node === victim || options.allDisks ? injector.commandPrefix : []),

@@ -3,6 +3,7 @@
  * from the Unix socket `<in>/<pid>`. A machine's main process isn't a member, so it doesn't listen.
  */
 
+import { existsSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { isMainThread } from 'node:worker_threads';
@@ -31,12 +32,19 @@ if (isMainThread) {
   await observe(['peer-link/peer-link.ts', 'PeerLink', 'call'], () => counts.peerCalls++);
   await observe(['peer-link/frame-stream.ts', 'GrpcFrameStream', 'send'], () => counts.frames++);
   await observe(['storage/stores/record-store.ts', 'RecordStore', 'write'], () => counts.records++);
-  await observe(
-    ['storage/engines/rocksdb/storage-thread.ts', 'StorageThread', 'write'],
-    (_: unknown, isSynced: boolean) => {
-      if (isSynced) counts.fsyncs++;
-    },
-  );
+  const countSync = (_: unknown, isSynced: boolean): void => {
+    if (isSynced) counts.fsyncs++;
+  };
+  const [thread, logFile] = [
+    'storage/engines/rocksdb/storage-thread.ts',
+    'storage/engines/rocksdb/log-file.ts',
+  ];
+  await observe([thread, 'StorageThread', 'write'], countSync);
+  // Releases up to 0.7.0 have no front log.
+  if (existsSync(join(checkout, 'src', logFile))) {
+    await observe([thread, 'StorageThread', 'apply'], countSync);
+    await observe([logFile, 'DiskLogFile', 'write'], () => counts.fsyncs++);
+  }
   await observe(['membership/peers.ts', 'Peers', 'start'], () => {
     const server = createServer((socket) => socket.end(JSON.stringify(counts)));
     server.listen(join(directory, String(process.pid))).unref();

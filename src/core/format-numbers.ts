@@ -37,6 +37,8 @@ export const rocksDbFormat = 12;
 export const shardsFormat = 13;
 /** Negotiated. Adds touches to versions, expiry options to the checksums of requests, and the journal. */
 export const touchesFormat = 14;
+/** Local. The front log may have writes that RocksDB lacks. The engine stores this number only for that time, and hides it from its callers. */
+export const frontLogFormat = 15;
 
 /** The newest format that this release accepts in a store's identity, and offers to its peers. */
 export const newestFormat = 14;

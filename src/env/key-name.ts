@@ -16,6 +16,11 @@ export function nameOf(bytes: Uint8Array): string {
   return lastName;
 }
 
+/** Like `nameOf`, for an array whose bytes may have changed since the last call. */
+export function uncachedNameOf(bytes: Uint8Array): string {
+  return latin1Slice.call(bytes);
+}
+
 /** The inverse of `nameOf`. Returns a new array. */
 export function bytesOfName(name: string): Uint8Array {
   return Buffer.from(name, 'latin1');

@@ -27,6 +27,44 @@ for (const engine of ['lsm', 'btree'] as const) {
   }
 }
 
+test('after a crash, 0.7.0 rejects the directory until this release has started and stopped', {
+  tags: 'slow',
+}, async () => {
+  const released = await checkoutOfRelease(releaseCommits['0.7.0']);
+  const flags = [...quickFlags, '--set', `buckets=${buckets}`];
+  await using cluster = await RealCluster.start({ nodes: 1, engine: 'lsm', flags });
+  const [node] = cluster.nodes as [RealNode];
+  const keys: string[] = [];
+  const startFrom = async (checkout: string): Promise<void> => {
+    node.runsFrom(checkout);
+    node.start();
+    await node.ready();
+  };
+  const expectKeysAndStop = async (): Promise<void> => {
+    for (const key of keys) expect(await kindred(node, 'carts', 'get', key)).toContain(`value of ${key}`);
+    expect(await node.kill('SIGTERM')).toBe(0);
+  };
+  const putKeys = async (): Promise<void> => {
+    for (let count = 0; count < overwrites; count++) {
+      keys.push(`key-${keys.length}`);
+      await kindred(node, 'carts', 'put', keys.at(-1) as string, `value of ${keys.at(-1)}`);
+    }
+  };
+  let rejection: unknown;
+  // An unsynced batch can detach the log just before the crash, and 0.7.0 then has every write.
+  for (let crashes = 0; crashes < 10 && rejection === undefined; crashes++) {
+    await putKeys();
+    await node.kill('SIGKILL');
+    rejection = await startFrom(released).then(expectKeysAndStop, (error: unknown) => error);
+    await startFrom(root);
+  }
+  expect(String(rejection)).toMatch(/has storage format 15.*Start the version that wrote it/);
+  await putKeys();
+  expect(await node.kill('SIGTERM')).toBe(0);
+  await startFrom(released);
+  await expectKeysAndStop();
+});
+
 async function rollBack(engine: 'lsm' | 'btree', release: Release, shards: number): Promise<void> {
   const released = await checkoutOfRelease(releaseCommits[release]);
   const flags = [...quickFlags, '--set', `buckets=${buckets}`];

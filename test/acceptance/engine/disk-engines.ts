@@ -19,6 +19,8 @@ export interface DiskEngine extends TestedEngine {
   readonly mayCrashOnBadBlock: boolean;
   /** False if only the startup check notices a block of zeros. LevelDB, for example, reads it as a valid empty block. */
   readonly detectsZeroedBlock: boolean;
+  /** True if a `pwrite` to a file with O_DSYNC makes small batches durable. */
+  readonly hasSyncedWrites?: boolean;
 }
 
 const lsm: DiskEngine = {
@@ -28,11 +30,13 @@ const lsm: DiskEngine = {
   isCommitPage: (file) => file.endsWith('.log'),
   mayCrashOnBadBlock: false,
   detectsZeroedBlock: true,
+  hasSyncedWrites: true,
 };
 
 const leveldb: DiskEngine = {
   ...lsm,
   name: 'LevelDB',
+  hasSyncedWrites: false,
   open: (options) => (options.kind === 'lsm' ? openLevelDbEngine(options) : openEngine(options)),
   detectsZeroedBlock: false,
   tags: ['slow'],

@@ -81,6 +81,8 @@ class History {
   readonly #model: Model;
   readonly #random: SeededRandom;
   readonly #iterators = new Set<OpenIterator>();
+  /** An engine may write a long series of synced batches in another way. */
+  #syncsAll = false;
 
   constructor(engine: StorageEngine, model: Model, random: SeededRandom) {
     this.#engine = engine;
@@ -111,7 +113,8 @@ class History {
       if (random.percent(20)) return { kind: 'delete', key };
       return { kind: 'put', key, value: noise(random, random.below(random.percent(1) ? 80_000 : 200)) };
     });
-    await this.#engine.write(operations, { sync: random.percent(5) });
+    if (random.percent(3)) this.#syncsAll = !this.#syncsAll;
+    await this.#engine.write(operations, { sync: this.#syncsAll || random.percent(5) });
     for (const one of operations) this.#model.set(hex(one.key), one.kind === 'put' ? one.value : undefined);
   }
 

@@ -19,7 +19,7 @@ import { keyOf, recordOf, type WriterReport, writerPartition } from './faulty-di
 const run = promisify(execFile);
 const writer = join(import.meta.dirname, 'faulty-disk-writer.ts');
 
-export function writeFaultTests({ name }: DiskEngine): void {
+export function writeFaultTests({ name, hasSyncedWrites }: DiskEngine): void {
   test('a full disk stops acknowledgments and loses no acknowledged write', async (context) => {
     const path = await mkdtemp(join(tmpdir(), 'kindred-full-disk-'));
     try {
@@ -43,26 +43,30 @@ export function writeFaultTests({ name }: DiskEngine): void {
     }
   });
 
-  test('a single fsync failure stops acknowledgments and loses no acknowledged write', async (context) => {
-    const traceable = await run('strace', ['-o', '/dev/null', 'true']).then(
-      () => true,
-      () => false,
-    );
-    if (!traceable) return context.skip('strace is not installed or not permitted here');
-    const path = await mkdtemp(join(tmpdir(), 'kindred-fsync-'));
-    try {
-      const calls = 'fsync,fdatasync,msync';
-      // The count is per thread, and opening the store uses fewer calls. Only this call fails, so a retry would falsely report
-      // success.
-      const inject = `inject=${calls}:error=EIO:when=60`;
-      const strace = ['strace', '-f', '-qq', '-o', '/dev/null', '-e', `trace=${calls}`, '-e', inject];
-      const outcome = await runWriter([...strace, process.execPath, writer, name, path]);
-      expectFailStop(outcome, 'io-error', 'Check the disk');
-      await expectAcknowledged(name, path, outcome.acknowledged);
-    } finally {
-      await rm(path, { recursive: true, force: true });
-    }
-  });
+  const faults = [{ what: 'fsync', calls: 'fsync,fdatasync,msync' }];
+  if (hasSyncedWrites === true) faults.push({ what: 'synced write', calls: 'pwrite64' });
+  test.for(faults)(
+    'a single $what failure stops acknowledgments and loses no acknowledged write',
+    async ({ calls }, context) => {
+      const traceable = await run('strace', ['-o', '/dev/null', 'true']).then(
+        () => true,
+        () => false,
+      );
+      if (!traceable) return context.skip('strace is not installed or not permitted here');
+      const path = await mkdtemp(join(tmpdir(), 'kindred-fsync-'));
+      try {
+        // The count is per thread, and opening the store uses fewer calls. Only this call fails, so a retry would falsely report
+        // success.
+        const inject = `inject=${calls}:error=EIO:when=60`;
+        const strace = ['strace', '-f', '-qq', '-o', '/dev/null', '-e', `trace=${calls}`, '-e', inject];
+        const outcome = await runWriter([...strace, process.execPath, writer, name, path]);
+        expectFailStop(outcome, 'io-error', 'Check the disk');
+        await expectAcknowledged(name, path, outcome.acknowledged);
+      } finally {
+        await rm(path, { recursive: true, force: true });
+      }
+    },
+  );
 }
 
 interface WriterOutcome {

@@ -1,12 +1,20 @@
 /**
  * Packs keys and values into one buffer, which is far cheaper to pass between threads than one array for each. A field is its
- * length (4 bytes) followed by its bytes. This format is never stored.
+ * length (4 bytes) followed by its bytes. The front log stores this format, so it must not change.
  */
 
 import type { EngineOperation } from '../../engine.ts';
 
 const fieldHeaderBytes = 4;
 const absentLength = -1;
+
+/** Returns the size of the operations after `FieldWriter.addOperations`. */
+export function packedBytes(operations: readonly EngineOperation[]): number {
+  let bytes = 0;
+  for (const each of operations)
+    bytes += 2 * fieldHeaderBytes + each.key.length + (each.kind === 'put' ? each.value.length : 0);
+  return bytes;
+}
 
 export class FieldWriter {
   readonly #allocate: (bytes: number) => ArrayBufferLike;
@@ -31,7 +39,7 @@ export class FieldWriter {
     const start = this.#length + fieldHeaderBytes;
     const end = start + (field?.length ?? 0);
     if (end > this.#bytes.length) this.#grow(Math.max(end, 2 * this.#bytes.length));
-    this.#view.setInt32(this.#length, field?.length ?? absentLength, true);
+    this.#view.setInt32(this.#length, field?.length ?? absentLength);
     if (field !== undefined) this.#bytes.set(field, start);
     this.#length = end;
   }
@@ -78,14 +86,14 @@ export class FieldReader {
 
   /** Returns a view of the next field, which must not be absent. */
   take(): Uint8Array {
-    const length = this.#view.getInt32(this.#at, true);
+    const length = this.#view.getInt32(this.#at);
     const field = new Uint8Array(this.#buffer, this.#at + fieldHeaderBytes, length);
     this.#at += fieldHeaderBytes + length;
     return field;
   }
 
   takeOptional(): Uint8Array | undefined {
-    if (this.#view.getInt32(this.#at, true) !== absentLength) return this.take();
+    if (this.#view.getInt32(this.#at) !== absentLength) return this.take();
     this.#at += fieldHeaderBytes;
     return undefined;
   }

@@ -29,6 +29,8 @@ const fields = new FieldWriter();
 let batchBuffer: ArrayBufferLike = new ArrayBuffer(0);
 /** The most recent sync of the log that ran on the thread pool. */
 let syncing: Promise<void> | undefined;
+/** Later batches may already be queued when one fails, and they must not be committed without it. */
+let writeFailure: Error | undefined;
 
 port.on('message', async ({ id, call }: ThreadRequest) => {
   try {
@@ -44,7 +46,11 @@ async function handle(call: ThreadCall): Promise<Page | undefined> {
     case 'ready':
       return;
     case 'write':
-      await write(call);
+      batchBuffer = call.buffer ?? batchBuffer;
+      await write(batchBuffer, call.length, call.sync);
+      return;
+    case 'apply':
+      await write(call.buffer, call.buffer.byteLength, call.sync);
       return;
     case 'page':
       return await nextPage(call);
@@ -60,10 +66,18 @@ async function handle(call: ThreadCall): Promise<Page | undefined> {
   }
 }
 
-async function write({ buffer, length, sync }: Call<'write'>): Promise<void> {
-  batchBuffer = buffer ?? batchBuffer;
-  commit(batchBuffer, length);
-  if (!sync) return;
+async function write(buffer: ArrayBufferLike, length: number, sync: boolean): Promise<void> {
+  if (writeFailure !== undefined) throw writeFailure;
+  try {
+    commit(buffer, length);
+    if (sync) await syncLog();
+  } catch (error) {
+    writeFailure = error as Error;
+    throw error;
+  }
+}
+
+async function syncLog(): Promise<void> {
   // Syncing on this thread saves two thread hops, but it would hold up the cursors. Delaying the scrubber is harmless, and
   // its cursor is the only one without a snapshot.
   if (![...cursors.values()].some((cursor) => cursor.hasSnapshot)) return database.syncWalSync();
@@ -113,6 +127,7 @@ async function nextPage(call: Call<'page'>): Promise<Page> {
   }
   return await turns.run(async () => {
     await yieldToEventLoop(timers);
+    if (writeFailure !== undefined) throw writeFailure;
     const cursor = cursors.get(call.cursor);
     if (cursor === undefined) throw new Error('the cursor is closed');
     const page = runSlice(cursor, call);

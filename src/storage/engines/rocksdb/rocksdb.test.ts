@@ -37,11 +37,11 @@ async function closedStore(operations: readonly EngineOperation[]): Promise<stri
   return path;
 }
 
-/** Returns the files that a killed process leaves. The key `logged` is only in the log. */
+/** Returns the files that a killed process leaves. The key `logged` is only in RocksDB's log, because so few writes don't start the front log. */
 async function killedStore(): Promise<Files> {
   const path = await closedStore(batch(100));
   const engine = await open(path);
-  for (let count = 1; count <= 20; count++) await engine.write([put('logged', `${count}`)], { sync: true });
+  for (let count = 1; count <= 7; count++) await engine.write([put('logged', `${count}`)], { sync: true });
   return new Map(readStoreFiles(path));
 }
 
@@ -151,7 +151,7 @@ describe('RocksDB', { tags: 'slow' }, () => {
     flip(files, '.log', 1);
     remove(files, 'OPTIONS');
     const engine = await open(temporaryStore(files));
-    expect([engine.tailDropped, text(engine.get(bytes('logged')))]).toEqual([true, '19']);
+    expect([engine.tailDropped, text(engine.get(bytes('logged')))]).toEqual([true, '6']);
   });
 
   test('a large store serves before the scrubber finds a corrupt block and stops it', async () => {

@@ -1,6 +1,7 @@
 /**
  * The LSM engine of new data directories: RocksDB (Dong et al., ACM TOS 2021) through @harperfast/rocksdb-js. Gets run on the main
- * thread, and batches and iterators run on the storage thread. ADR 30 lists what this engine adds to the binding.
+ * thread, and batches and iterators run on the storage thread. Small synced batches go through front-log.ts first. ADR 30
+ * lists what this engine adds to the binding.
  */
 
 import { readdir } from 'node:fs/promises';
@@ -8,8 +9,11 @@ import { join } from 'node:path';
 import type { BackgroundError, RocksDatabase } from '@harperfast/rocksdb-js';
 import { planStorageDescriptors } from '../../../config/descriptor-budget.ts';
 import { copyBytes } from '../../../core/byte-slab.ts';
+import { frontLogFormat } from '../../../core/format-numbers.ts';
 import { Semaphore } from '../../../env/async.ts';
+import { crc32 } from '../../../env/crc32.ts';
 import { descriptorLimit } from '../../../env/descriptor-limit.ts';
+import { systemEnv } from '../../../env/system-env.ts';
 import { directorySizeBytes, syncDirectory } from '../../data-directory/directories.ts';
 import { type DirectoryLock, lockDirectory } from '../../data-directory/directory-lock.ts';
 import { readDirectoryMark } from '../../data-directory/directory-marker.ts';
@@ -25,17 +29,22 @@ import {
   type StorageEngine,
   type TableCompaction,
 } from '../../engine.ts';
+import { number64 } from '../../number64.ts';
 import { measureShare } from '../../shared-disk.ts';
+import { put } from '../../stores/identity-format.ts';
 import { withLargeValues } from '../../value-files/large-value-engine.ts';
 import { corruptError, engineError, FailStop, withoutPath } from '../engine-failure.ts';
 import { BatchedReads, pooledCompaction } from '../pooled-read.ts';
+import { FrontLog } from './front-log.ts';
 import { blobBytesMin, isLargeValue } from './large-values.ts';
 import { checkLiveTables } from './live-tables.ts';
+import { DiskLogFile } from './log-file.ts';
+import { pageBytes } from './log-pages.ts';
 import { FieldReader } from './packed-fields.ts';
 import { boundOf, type DatabaseSettings, isInMemory, openDatabase } from './rocksdb-binding.ts';
 import { checkRocksFiles } from './rocksdb-check.ts';
 import { StepwiseCompaction } from './stepwise-compaction.ts';
-import { type Page, StorageThread } from './storage-thread.ts';
+import { type CursorAction, type Page, StorageThread } from './storage-thread.ts';
 import { SyncedReads } from './synced-reads.ts';
 import { TableScrubber } from './table-scrubber.ts';
 
@@ -45,6 +54,8 @@ type Entry = readonly [Uint8Array, Uint8Array];
 /** RocksDB allocates the disk space of a whole write buffer for each log, so a tiny disk needs a small buffer. */
 const writeBufferDiskShareMax = 1 / 64;
 const firstPageEntries = 256;
+/** The number of slots is part of the storage format. */
+const logLimits = { slots: 256, entryPagesMax: 16, streakMin: 8 } as const;
 
 /** Verifies and opens the RocksDB database in `path`/rocksdb, along with its value files. Throws EngineError. */
 export async function openRocksEngine(options: RocksOptions): Promise<StorageEngine> {
@@ -63,6 +74,7 @@ export async function openRocksEngine(options: RocksOptions): Promise<StorageEng
     const database = openDatabase(settings);
     rocks = new RocksEngine({ database, thread, lock, folder, mark, tailDropped });
     checkLiveTables(database, folder);
+    await rocks.recover();
     if (options.timers !== undefined) rocks.enableStepwiseCompaction(options.timers, options.diskStores);
     if (options.integrityCheck !== 'quick') await rocks.scrub(options.timers);
     const engine = await withLargeValues(rocks, {
@@ -110,7 +122,8 @@ class RocksEngine implements StorageEngine {
   readonly kind = 'lsm';
   readonly library = 'rocksdb';
   readonly mark: DirectoryMark;
-  readonly tailDropped: boolean;
+  tailDropped: boolean;
+  readonly #log: FrontLog;
   readonly #database: RocksDatabase;
   readonly #reads: SyncedReads;
   readonly #thread: StorageThread;
@@ -122,7 +135,6 @@ class RocksEngine implements StorageEngine {
   readonly #prefetches = new BatchedReads(async (keys) => await this.#database.getManyBinary(keys));
   readonly #failure = Promise.withResolvers<EngineError>();
   compaction: TableCompaction | undefined;
-  #writeFailure: EngineError | undefined;
   #scrubber: TableScrubber | undefined;
 
   constructor(parts: RocksParts) {
@@ -134,6 +146,28 @@ class RocksEngine implements StorageEngine {
     this.#lock = parts.lock;
     this.#folder = parts.folder;
     this.#state = new FailStop(parts.folder);
+    this.#log = new FrontLog(
+      {
+        file: new DiskLogFile(join(parts.folder, 'front-log')),
+        database: {
+          get: (key) => {
+            const value = this.#reads.get(key);
+            return value === undefined ? undefined : copyBytes(value);
+          },
+          write: (operations, sync) => this.#commit(operations, sync),
+          apply: async (packed, sync) => {
+            this.#reads.releaseSnapshot();
+            await this.#thread.apply(packed, sync);
+          },
+        },
+        onError: (cause) => this.#fail(cause, 'writing to'),
+      },
+      {
+        ...logLimits,
+        fence: put(crc32, 'format', number64(frontLogFormat)),
+        firstPage: logLimits.slots + (systemEnv().random.id53() % 2 ** 46),
+      },
+    );
     // After a failed flush, RocksDB keeps a stalled write waiting instead of failing it.
     const onError = (error: BackgroundError | null): void => {
       if (error?.writesDisabled === true) this.#fail(error, 'writing to');
@@ -147,6 +181,10 @@ class RocksEngine implements StorageEngine {
     return this.#failure.promise;
   }
 
+  async recover(): Promise<void> {
+    if ((await this.#log.recover()).tailDropped) this.tailDropped = true;
+  }
+
   /** Verifies the first tables now, and the rest in the background. From now on, any corrupt block stops the engine. */
   async scrub(timers: RocksOptions['timers']): Promise<void> {
     this.#scrubber = new TableScrubber(this.#thread);
@@ -157,8 +195,7 @@ class RocksEngine implements StorageEngine {
   get(key: Uint8Array): Uint8Array | undefined {
     this.#state.check();
     try {
-      const value = this.#reads.get(key);
-      return value === undefined ? undefined : copyBytes(value);
+      return this.#log.get(key);
     } catch (cause) {
       throw this.#readError(cause);
     }
@@ -176,15 +213,18 @@ class RocksEngine implements StorageEngine {
 
   async write(operations: readonly EngineOperation[], { sync }: { readonly sync: boolean }): Promise<void> {
     this.#state.check();
-    await this.#writes.run(async () => {
-      if (this.#writeFailure !== undefined) throw this.#writeFailure;
-      try {
-        if (sync) this.#reads.hide(operations);
-        await this.#thread.write(operations, sync);
-        this.#reads.show(operations);
-      } catch (cause) {
-        throw this.#fail(cause, 'writing to');
-      }
+    try {
+      await this.#log.write(operations, sync);
+    } catch (cause) {
+      throw this.#fail(cause, 'writing to');
+    }
+  }
+
+  #commit(operations: readonly EngineOperation[], sync: boolean): Promise<void> {
+    return this.#writes.run(async () => {
+      if (sync) this.#reads.hide(operations);
+      await this.#thread.write(operations, sync);
+      this.#reads.show(operations);
     });
   }
 
@@ -193,10 +233,8 @@ class RocksEngine implements StorageEngine {
     this.#state.check();
     let removed = 0;
     try {
-      for await (const { count } of this.#thread.pages('remove', [{ from, to, keysOnly: true }])) {
-        this.#state.check();
-        removed += count;
-      }
+      for await (const { count } of this.#cursor('remove', [{ from, to, keysOnly: true }])) removed += count;
+      if (removed > 0) await this.#log.detach();
     } catch (cause) {
       throw this.#fail(cause, 'writing to');
     }
@@ -231,9 +269,11 @@ class RocksEngine implements StorageEngine {
 
   #compact(run: () => Promise<void>): Promise<void> {
     const compact = async (): Promise<void> => {
-      await this.#releaseSnapshot();
       this.#state.check();
       try {
+        await this.#log.erase();
+        await this.#releaseSnapshot();
+        this.#state.check();
         await run();
       } catch (cause) {
         throw this.#readError(cause, 'compacting');
@@ -258,12 +298,22 @@ class RocksEngine implements StorageEngine {
   async *#pages(ranges: readonly KeyRange[], expected: number): AsyncIterable<Page> {
     this.#state.check();
     try {
-      for await (const page of this.#thread.pages('read', ranges, expected)) {
-        this.#state.check();
-        yield page;
-      }
+      yield* this.#cursor('read', ranges, expected);
     } catch (cause) {
       throw this.#readError(cause);
+    }
+  }
+
+  async *#cursor(action: CursorAction, ranges: readonly KeyRange[], expected?: number): AsyncIterable<Page> {
+    const pages = this.#thread.pages(action, ranges, expected);
+    try {
+      let next = await this.#log.withSnapshot(ranges, () => pages.next());
+      for (; next.done !== true; next = await pages.next()) {
+        this.#state.check();
+        yield next.value;
+      }
+    } finally {
+      await pages.return();
     }
   }
 
@@ -274,7 +324,8 @@ class RocksEngine implements StorageEngine {
 
   async sizeBytes(): Promise<number> {
     this.#state.check();
-    return await directorySizeBytes(this.#folder);
+    // The front log has a fixed size, which says nothing about the data.
+    return Math.max(0, (await directorySizeBytes(this.#folder)) - logLimits.slots * pageBytes);
   }
 
   flush(): Promise<void> {
@@ -284,15 +335,11 @@ class RocksEngine implements StorageEngine {
   async close(): Promise<void> {
     if (!this.#state.close()) return;
     this.#scrubber?.stop();
-    await this.#releaseSnapshot();
-    // Closing blocks until the handle's asynchronous calls end. On a hung disk, the main thread would then ignore signals and timers.
-    await this.#compactions.run(() => this.#prefetches.idle());
     try {
       try {
-        this.#database.close();
+        await this.#log.close();
       } finally {
-        // Closing the last handle writes a table, so the storage thread closes its handle last.
-        await this.#thread.stop();
+        await this.#closeDatabase();
       }
     } catch (cause) {
       throw rocksError(cause, 'closing', this.#folder);
@@ -301,7 +348,19 @@ class RocksEngine implements StorageEngine {
     }
   }
 
-  /** Waits for all earlier writes, and then releases the read snapshot. */
+  async #closeDatabase(): Promise<void> {
+    await this.#releaseSnapshot();
+    // Closing blocks until the handle's asynchronous calls end. On a hung disk, the main thread would then ignore signals and timers.
+    await this.#compactions.run(() => this.#prefetches.idle());
+    try {
+      this.#database.close();
+    } finally {
+      // Closing the last handle writes a table, so the storage thread closes its handle last.
+      await this.#thread.stop();
+    }
+  }
+
+  /** Waits for the batch in flight, and then releases the read snapshot. */
   #releaseSnapshot(): Promise<void> {
     return this.#writes.run(async () => this.#reads.releaseSnapshot());
   }
@@ -315,8 +374,10 @@ class RocksEngine implements StorageEngine {
 
   #fail(cause: unknown, doing: string): EngineError {
     const error = this.#state.fail(rocksError(cause, doing, this.#folder), doing);
-    this.#writeFailure = error;
-    if (error.code !== 'closed') this.#failure.resolve(error);
+    // Work that a clean shutdown interrupts must not keep the log from detaching.
+    if (error.code === 'closed') return error;
+    this.#log.stop(error);
+    this.#failure.resolve(error);
     return error;
   }
 }

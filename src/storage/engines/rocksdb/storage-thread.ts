@@ -39,6 +39,7 @@ export type ThreadCall =
       readonly length: number;
       readonly sync: boolean;
     }
+  | { readonly kind: 'apply'; readonly buffer: ArrayBuffer; readonly sync: boolean }
   | {
       readonly kind: 'page';
       readonly cursor: number;
@@ -103,6 +104,11 @@ export class StorageThread {
     batch.addOperations(operations);
     const buffer = batch.buffer === known ? undefined : batch.buffer;
     return this.#call({ kind: 'write', buffer, length: batch.length, sync });
+  }
+
+  /** Like `write`, for packed operations that fill their buffer. Several calls may be in flight. */
+  apply({ buffer }: Uint8Array<ArrayBuffer>, sync: boolean): Promise<unknown> {
+    return this.#call({ kind: 'apply', buffer, sync });
   }
 
   /** Runs a cursor with the first range's options. The first page has up to `expected` entries, and later pages can be larger. */

@@ -1,0 +1,141 @@
+/** Tests the front log with real files and RocksDB. test/model/front-log covers crashes at every step. */
+
+import { constants, readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { all, bytes, put, remove, text } from '../../../../test/acceptance/engine/engine-entries.ts';
+import { readStoreFiles, temporaryStore } from '../../../../test/acceptance/engine/store-files.ts';
+import type { KeyRange, StorageEngine } from '../../engine.ts';
+import { openRocksEngine } from './rocksdb.ts';
+
+const logName = join('rocksdb', 'front-log');
+const keys: KeyRange = { from: bytes('key'), to: bytes('kez') };
+const nameOf = (number: number): string => `key-${String(number).padStart(4, '0')}`;
+const named = (count: number): string[] =>
+  Array.from({ length: count }, (_, at) => `${nameOf(at)}=value-${at}.`);
+
+async function open(path: string): Promise<StorageEngine> {
+  const engine = await openRocksEngine({ path });
+  onTestFinished(() => engine.close());
+  return engine;
+}
+
+/** Returns a store whose last writes are only in the front log. */
+async function loggedStore(count = 20): Promise<{ path: string; engine: StorageEngine }> {
+  const path = temporaryStore();
+  const engine = await open(path);
+  await engine.write([put('\0format', 'original')], { sync: true });
+  for (let at = 0; at < count; at++) await engine.write([put(nameOf(at), `value-${at}.`)], { sync: true });
+  expect(filesWith(path, `value-${count - 1}.`)).toEqual([logName]);
+  return { path, engine };
+}
+
+function filesWith(path: string, part: string): string[] {
+  return [...readStoreFiles(path)].filter(([, contents]) => contents.includes(part)).map(([name]) => name);
+}
+
+async function listed(engine: StorageEngine, range: KeyRange): Promise<string[]> {
+  return (await Array.fromAsync(engine.entries(range))).map(([key, value]) => `${text(key)}=${text(value)}`);
+}
+
+function flipIn(files: ReadonlyMap<string, Buffer>, part: string): void {
+  const log = files.get(logName) as Buffer;
+  log.writeUInt8(0, log.indexOf(part));
+}
+
+describe('the front log', { tags: 'gate' }, () => {
+  test.each([20, 700])('a start after a kill has all %i writes, and the original format', async (count) => {
+    const { path } = await loggedStore(count);
+    const engine = await open(temporaryStore(readStoreFiles(path)));
+    expect(await listed(engine, all)).toEqual(['\0format=original', ...named(count)]);
+    expect(engine.tailDropped).toBe(false);
+  });
+
+  test('gets, scans and removals see the logged writes, and never the fence', async () => {
+    const { engine } = await loggedStore();
+    await engine.write([remove(nameOf(19))], { sync: true });
+    const read = (key: string): string => text(engine.get(bytes(key)));
+    expect([nameOf(18), nameOf(19), '\0format'].map(read)).toEqual(['value-18.', '(absent)', 'original']);
+    expect(await listed(engine, keys)).toEqual(named(19));
+    await engine.write([put(nameOf(30), 'removed')], { sync: true });
+    await engine.removeRange?.({ from: bytes(nameOf(10)), to: keys.to });
+    expect(read(nameOf(30))).toBe('(absent)');
+    expect(await listed(engine, all)).toEqual(['\0format=original', ...named(10)]);
+  });
+
+  test('a scan excludes a write that starts right after it, which still goes to the log', async () => {
+    const { path, engine } = await loggedStore();
+    const [found] = await Promise.all([
+      listed(engine, keys),
+      engine.write([put(nameOf(99), 'later')], { sync: true }),
+    ]);
+    expect(found).toEqual(named(20));
+    expect(filesWith(path, 'later')).toEqual([logName]);
+  });
+
+  test('a replay does not undo a later unsynced write', async () => {
+    const { path, engine } = await loggedStore();
+    await engine.write([put(nameOf(19), 'later')], { sync: false });
+    const restarted = await open(temporaryStore(readStoreFiles(path)));
+    expect(text(restarted.get(bytes(nameOf(19))))).toBe('later');
+  });
+
+  test('batches that keep interrupting the log rarely attach it', async () => {
+    const path = temporaryStore();
+    const engine = await open(path);
+    for (let at = 1; at <= 100; at++) await engine.write([put('key', 'mixed')], { sync: at % 10 !== 0 });
+    const pages = readFileSync(join(path, logName), 'latin1').split('mixed').length - 1;
+    expect(pages).toBeLessThanOrEqual(2);
+  });
+
+  test('rejects damage before the last entry and a missing file, and reports damage in the last entry', async () => {
+    const { path } = await loggedStore();
+    const [middle, missing, last] = [
+      readStoreFiles(path),
+      new Map(readStoreFiles(path)),
+      readStoreFiles(path),
+    ];
+    flipIn(middle, 'value-18.');
+    missing.delete(logName);
+    flipIn(last, 'value-19.');
+    for (const damaged of [temporaryStore(middle), temporaryStore(missing)])
+      for (let start = 0; start < 2; start++)
+        await expect(open(damaged)).rejects.toMatchObject({ code: 'damaged' });
+    const engine = await open(temporaryStore(last));
+    expect([engine.tailDropped, await listed(engine, keys)]).toEqual([true, named(19)]);
+  });
+
+  test('a clean stop removes the file, even if it interrupts a removal', async () => {
+    const { path, engine } = await loggedStore();
+    const removal = engine.removeRange?.({ from: bytes('x'), to: bytes('y') }).catch((error) => error.code);
+    await engine.close();
+    expect([undefined, 'closed']).toContain(await removal);
+    expect(readStoreFiles(path).has(logName)).toBe(false);
+    expect(await listed(await open(path), all)).toEqual(['\0format=original', ...named(20)]);
+  });
+
+  test('reclaiming space erases deleted values from the file', async () => {
+    const { path, engine } = await loggedStore();
+    await engine.write([remove(nameOf(19))], { sync: true });
+    await engine.reclaim?.(keys);
+    expect(readFileSync(join(path, logName)).includes('value-')).toBe(false);
+  });
+
+  test('the file is open with O_DSYNC', { skip: process.platform !== 'linux' }, async () => {
+    const { path } = await loggedStore();
+    const links = readdirSync('/proc/self/fd');
+    const descriptor = links.find((name) => targetOf(name) === join(path, logName));
+    const flags = /flags:\s*(\d+)/.exec(readFileSync(`/proc/self/fdinfo/${descriptor}`, 'utf8'))?.[1];
+    expect(Number.parseInt(flags as string, 8) & constants.O_DSYNC).toBe(constants.O_DSYNC);
+  });
+});
+
+function targetOf(descriptor: string): string | undefined {
+  try {
+    return readlinkSync(`/proc/self/fd/${descriptor}`);
+  } catch (error) {
+    // The descriptor that listed the folder has been closed.
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
+    throw error;
+  }
+}
