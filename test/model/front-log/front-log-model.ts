@@ -25,7 +25,6 @@ const sharedKeys = ['a', 'b', 'c', 'd'];
 const range = (from: string, to: string): KeyRange => ({ from: bytesOf(from), to: bytesOf(to) });
 /** Only the first range includes the fence. */
 const ranges = [range('a', 'z'), range('a', 'b'), range('b', 'd'), range('a', 'e'), range('g', 'z')];
-const removable = range('r', 's');
 
 export class FrontLogModel {
   readonly disk: ModelDisk;
@@ -173,17 +172,18 @@ export class FrontLogModel {
     for (const key of this.#removed.keys()) this.#removed.set(key, 'durable');
   }
 
-  /** Removes a range in the way that the engine does. */
-  async #remove(): Promise<void> {
-    await this.#log.withSnapshot([removable], () => {
+  /** Removes a range in the way that the engine does. Other callers may flush before and after the deletes. */
+  #remove(): Promise<void> {
+    return this.#log.whileDetached(async () => {
+      for (let count = this.#random.below(4); count > 0; count--) await this.#flush();
       const keys = [...this.disk.contents.keys()].filter((key) => key.startsWith('r'));
       for (const key of keys) this.#removed.set(key, 'started');
-      return this.disk.commit(
+      await this.disk.commit(
         keys.map((key) => [key, undefined]),
         false,
       );
+      if (this.#random.percent(50)) await this.#flush();
     });
-    await this.#log.detach();
   }
 
   /** Completes the disk's operations in a random order until `work` settles. The database is often slow, so that the file fills up. */

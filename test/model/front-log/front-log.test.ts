@@ -76,6 +76,7 @@ const plantedBugs: Readonly<Record<string, readonly [original: string, replaceme
   ],
   'the position overtakes unsynced entries': ['if (this.#sent > this.#released)', 'if (false)'],
   'a batch overtakes the log': ['if (this.#attached !== undefined) {', 'if (false) {'],
+  'the log attaches during a removal': ['this.#directTasks === 0', 'true'],
   'there is no fence': ["{ kind: 'put', ...fence }, ", ''],
   'a snapshot misses the log': ['name >= from && name < to', 'name > from && name < to'],
   'a get misses the log': ['if (!this.#index.has(name))', 'if (true)'],

@@ -2,6 +2,7 @@
 
 import { constants, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { join } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { all, bytes, put, remove, text } from '../../../../test/acceptance/engine/engine-entries.ts';
 import { readStoreFiles, temporaryStore } from '../../../../test/acceptance/engine/store-files.ts';
@@ -103,6 +104,28 @@ describe('the front log', { tags: 'gate' }, () => {
         await expect(open(damaged)).rejects.toMatchObject({ code: 'damaged' });
     const engine = await open(temporaryStore(last));
     expect([engine.tailDropped, await listed(engine, keys)]).toEqual([true, named(19)]);
+  });
+
+  test('rejects a file whose unreadable end is longer than any batch', async () => {
+    const files = readStoreFiles((await loggedStore(100)).path);
+    files.get(logName)?.fill(0);
+    await expect(open(temporaryStore(files))).rejects.toMatchObject({ code: 'damaged' });
+  });
+
+  test('a flush covers the keys that a running removal has deleted, so their value files can go', async () => {
+    const { path, engine } = await loggedStore();
+    const later = Array.from({ length: 20_000 }, (_, at) => put(`key-later-${at}`, ''));
+    await engine.write(later, { sync: true });
+    for (let at = 0; at < 20; at++) await engine.write([put(nameOf(0), `again-${at}.`)], { sync: true });
+    expect(filesWith(path, 'again-19.')).toEqual([logName]);
+    const removal = engine.removeRange?.(keys);
+    // These batches would attach the log again.
+    for (let at = 0; at < 10; at++) await engine.write([put('other', '')], { sync: true });
+    while (engine.get(bytes(nameOf(0))) !== undefined) await setImmediate();
+    await engine.flush();
+    const files = readStoreFiles(path);
+    await removal;
+    expect(text((await open(temporaryStore(files))).get(bytes(nameOf(0))))).toBe('(absent)');
   });
 
   test('a clean stop removes the file, even if it interrupts a removal', async () => {

@@ -70,6 +70,7 @@ export class FrontLog {
   readonly #pages: Buffer;
   #attached: { readonly firstPage: number; readonly fencedValue: Uint8Array | undefined } | undefined;
   #streak = 0;
+  #directTasks = 0;
   /** These page numbers mark the end of the entries that are in the file, sent to the database, and behind a synced position. */
   #written: number;
   #sent: number;
@@ -102,7 +103,7 @@ export class FrontLog {
     if (stored !== undefined) {
       const position = new FieldReader(new Uint8Array(stored).buffer);
       const first = Buffer.from(position.take()).readUIntBE(0, pageNumberBytes);
-      const found = findEntries(await file.read(), first, slots);
+      const found = findEntries(await file.read(), first, this.#options);
       if (found.kind === 'corrupt')
         throw corruptError(file.path, 'entries of the log are missing or unreadable');
       await database.apply(pack(found.entries, this.#detachment(position.takeOptional())), true);
@@ -155,9 +156,15 @@ export class FrontLog {
     return open();
   }
 
-  /** Moves everything to the database. Call this after any direct change to the database, so that the next sync covers it. */
-  detach(): Promise<void> {
-    return this.#inTurn(() => this.#detach());
+  /** Runs a task that changes the database directly. The log stays detached, so every sync covers the changes made so far. */
+  async whileDetached(task: () => Promise<void>): Promise<void> {
+    this.#directTasks++;
+    try {
+      await this.#inTurn(() => this.#detach());
+      await task();
+    } finally {
+      this.#directTasks--;
+    }
   }
 
   /** Detaches the log and overwrites its entries, which may hold values that have been deleted. */
@@ -262,7 +269,7 @@ export class FrontLog {
       // If the kinds of batches keep alternating, the log would cost more than it saves.
       if (wasBrief) this.#streak = -briefUsePenalty * streakMin;
     }
-    this.#streak = suits || this.#streak < 0 ? this.#streak + 1 : 0;
+    this.#streak = (suits && this.#directTasks === 0) || this.#streak < 0 ? this.#streak + 1 : 0;
     if (this.#streak < streakMin) return await database.write(operations, sync);
     const stored = database.get(fence.key);
     this.#attached = { firstPage: this.#written, fencedValue: stored && new Uint8Array(stored) };

@@ -54,17 +54,25 @@ export function blankFile(next: number, slots: number): Buffer {
 }
 
 /** Returns the entries from page `first` on. Only one entry is written at a time, so a crash can tear only the last one. */
-export function findEntries(file: Buffer, first: number, slots: number): FoundEntries {
+export function findEntries(
+  file: Buffer,
+  first: number,
+  { slots, entryPagesMax }: { readonly slots: number; readonly entryPagesMax: number },
+): FoundEntries {
   if (file.length !== slots * pageBytes) return { kind: 'corrupt' };
   const entries: Uint8Array[] = [];
   let parts: Uint8Array[] = [];
   let start = first;
   let isTorn = false;
+  let hasEnded = false;
   for (let number = first; number < first + slots; number++) {
     const page = decodePage(file.subarray((number % slots) * pageBytes));
     if (page === undefined || page.number < number) {
       // A slot that this pass hasn't reached holds the page of the previous pass.
-      isTorn ||= page?.number !== number - slots;
+      if (page?.number === number - slots) hasEnded = true;
+      else isTorn = true;
+      // A crash can't explain an unreadable end that is longer than an entry.
+      if (!hasEnded && number - start >= entryPagesMax) return { kind: 'corrupt' };
       continue;
     }
     if (page.number > number || page.start !== start) return { kind: 'corrupt' };

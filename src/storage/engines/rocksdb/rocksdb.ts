@@ -233,8 +233,10 @@ class RocksEngine implements StorageEngine {
     this.#state.check();
     let removed = 0;
     try {
-      for await (const { count } of this.#cursor('remove', [{ from, to, keysOnly: true }])) removed += count;
-      if (removed > 0) await this.#log.detach();
+      await this.#log.whileDetached(async () => {
+        for await (const { count } of this.#cursor('remove', [{ from, to, keysOnly: true }]))
+          removed += count;
+      });
     } catch (cause) {
       throw this.#fail(cause, 'writing to');
     }
