@@ -1,8 +1,10 @@
 /** Tests the front log with real files and RocksDB. test/model/front-log covers crashes at every step. */
 
+import { once } from 'node:events';
 import { constants, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
+import type { Worker } from 'node:worker_threads';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { all, bytes, put, remove, text } from '../../../../test/acceptance/engine/engine-entries.ts';
 import { readStoreFiles, temporaryStore } from '../../../../test/acceptance/engine/store-files.ts';
@@ -142,6 +144,17 @@ describe('the front log', { tags: 'gate' }, () => {
     await engine.write([remove(nameOf(19))], { sync: true });
     await engine.reclaim?.(keys);
     expect(readFileSync(join(path, logName)).includes('value-')).toBe(false);
+  });
+
+  test('the storage thread frees the batches that it has stored', async () => {
+    const started = once(process, 'worker');
+    const { engine } = await loggedStore();
+    const [thread] = (await started) as [Worker];
+    const bufferBytes = async (): Promise<number> => (await thread.getHeapStatistics()).external_memory;
+    const before = await bufferBytes();
+    const batch = Array.from({ length: 40 }, (_, at) => put(nameOf(at), 'x'.repeat(1_500)));
+    for (let count = 0; count < 150; count++) await engine.write(batch, { sync: true });
+    expect((await bufferBytes()) - before).toBeLessThan(2 * 2 ** 20);
   });
 
   test('the file is open with O_DSYNC', { skip: process.platform !== 'linux' }, async () => {

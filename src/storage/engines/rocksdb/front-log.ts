@@ -28,7 +28,7 @@ export interface Database {
   get(key: Uint8Array): Uint8Array | undefined;
   /** Commits a batch while no other commit is in flight. Gets don't see a synced batch before it is durable. */
   write(operations: readonly EngineOperation[], sync: boolean): Promise<void>;
-  /** Commits packed operations, which gets may see at once. Several calls may be in flight, but only one with `sync`. */
+  /** Takes over packed operations and commits them. Gets may see them at once. Several calls may be in flight, but only one with `sync`. */
   apply(packed: Uint8Array<ArrayBuffer>, sync: boolean): Promise<void>;
 }
 
@@ -340,5 +340,12 @@ function pack(
 ): Uint8Array<ArrayBuffer> {
   const fields = new FieldWriter();
   fields.addOperations(operations);
-  return new Uint8Array(Buffer.concat([...entries, fields.copy()]));
+  const parts = [...entries, fields.copy()];
+  const packed = new Uint8Array(parts.reduce((bytes, part) => bytes + part.length, 0));
+  let at = 0;
+  for (const part of parts) {
+    packed.set(part, at);
+    at += part.length;
+  }
+  return packed;
 }

@@ -51,6 +51,8 @@ async function handle(call: ThreadCall): Promise<Page | undefined> {
       return;
     case 'apply':
       await write(call.buffer, call.buffer.byteLength, call.sync);
+      // This thread rarely collects its garbage, so it frees the memory now.
+      call.buffer.transfer(0);
       return;
     case 'page':
       return await nextPage(call);

@@ -106,9 +106,9 @@ export class StorageThread {
     return this.#call({ kind: 'write', buffer, length: batch.length, sync });
   }
 
-  /** Like `write`, for packed operations that fill their buffer. Several calls may be in flight. */
+  /** Like `write`, for packed operations that fill their buffer, which moves to the thread. Several calls may be in flight. */
   apply({ buffer }: Uint8Array<ArrayBuffer>, sync: boolean): Promise<unknown> {
-    return this.#call({ kind: 'apply', buffer, sync });
+    return this.#call({ kind: 'apply', buffer, sync }, [buffer]);
   }
 
   /** Runs a cursor with the first range's options. The first page has up to `expected` entries, and later pages can be larger. */
@@ -145,14 +145,14 @@ export class StorageThread {
     }
   }
 
-  #call(call: ThreadCall): Promise<Page | undefined> {
+  #call(call: ThreadCall, moved?: readonly ArrayBuffer[]): Promise<Page | undefined> {
     if (this.#ended !== undefined) return Promise.reject(this.#ended);
     const id = ++this.#lastId;
     const reply = Promise.withResolvers<Page | undefined>();
     // The thread keeps the process alive only while a call is in flight.
     if (this.#calls.size === 0) this.#worker.ref();
     this.#calls.set(id, reply);
-    this.#worker.postMessage({ id, call } satisfies ThreadRequest);
+    this.#worker.postMessage({ id, call } satisfies ThreadRequest, moved);
     return reply.promise;
   }
 
