@@ -14,8 +14,10 @@ const program: Command = new Command('npm run hosts --')
   .addArgument(new Argument('<suite...>').choices(['archive', 'guides', 'faults', 'transfers', 'systemd']))
   .option('--prefix <directory>', 'keep the installed archive here, and reuse it if it is already there')
   .option('--archive <file>', 'install this archive instead of building one')
+  .option('--power-cuts <count>', 'in the systemd suite, repeat only the power cut under writes')
   .parse();
-const options = program.opts<{ prefix?: string; archive?: string }>();
+const options = program.opts<{ prefix?: string; archive?: string; powerCuts?: string }>();
+if (!/^[1-9]\d*$/.test(options.powerCuts ?? '1')) program.error('--power-cuts must be a positive integer.');
 if (process.getuid?.() !== 0) program.error('These tests create namespaces, so they must run as root.');
 
 const interruption = new AbortController();
@@ -68,6 +70,7 @@ function runSuite(suite: string): Promise<boolean> {
     SUITE: join(import.meta.dirname, `${suite}.ts`),
     PREFIX: prefix,
     PATH: `${folder}/programs:${prefix}/bin:${dirname(process.execPath)}:${PATH}:/usr/sbin`,
+    POWER_CUTS: options.powerCuts,
     NO_COLOR: '1',
     NODE_COMPILE_CACHE: join(folder, 'compiled'),
     CI_CACHE: CI_CACHE ?? join(homedir(), '.cache/kindred-ci'),
