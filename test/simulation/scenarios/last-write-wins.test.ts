@@ -257,7 +257,9 @@ describe('a put whose copies are delayed', () => {
     const toSecond = cluster.hold(({ from, to, call }) => from === 'n1' && to === 'n2' && isWrite(call));
     const toThird = cluster.hold(({ from, to, call }) => from === 'n1' && to === 'n3' && isWrite(call));
     // The retry reads only from n3, so it creates its own version, and stores it only on n1.
-    const retried = cluster.hold(({ from, to, call }) => from === 'n2' && to === (isWrite(call) ? 'n3' : 'n1'));
+    const retried = cluster.hold(
+      ({ from, to, call }) => from === 'n2' && to === (isWrite(call) ? 'n3' : 'n1'),
+    );
     const first = cluster.put('n1', key, 'old', withId());
     await cluster.advance(10);
     await cluster.put('n2', key, 'old', withId(true));
