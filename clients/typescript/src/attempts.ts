@@ -300,7 +300,7 @@ class GrpcTransport<Result> implements Transport<Endpoint, Result, Failure> {
     if (slot !== undefined) this.#entered = { window: batcher.window, slot };
     if (slot === undefined || this.#budget.isExpired)
       return { kind: 'failed', failure: this.#budget.failure({ isSent: false, endpoint: address }) };
-    const isHealthy = endpoint.health.mayLead && endpoint.isConnected && !batcher.isPaused;
+    const isHealthy = endpoint.health.mayLead && endpoint.isConnected && !batcher.hasLostStream;
     if (this.#shared.endpoints.mayCall(endpoint) && (isHealthy || this.#movedFrom !== undefined))
       return { kind: 'endpoint', endpoint };
     this.#movedFrom = endpoint;

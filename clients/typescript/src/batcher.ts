@@ -42,6 +42,7 @@ export class Batcher implements StreamOwner {
   #progressMs = 0;
   /** `verified` means that the endpoint has served a stream, and that no stream has failed since. */
   #state: 'unverified' | 'probing' | 'verified' = 'unverified';
+  #hasServedStream = false;
   #pausedUntilMs = 0;
   readonly #kindPausedUntilMs = new Map<Op['$case'], number>();
   #stream: BatcherStream | undefined;
@@ -51,9 +52,9 @@ export class Batcher implements StreamOwner {
     this.channel = channel;
   }
 
-  /** True if a stream has failed recently, as it does when its node drains. */
-  get isPaused(): boolean {
-    return performance.now() < this.#pausedUntilMs;
+  /** True if a stream has failed recently, as it does when its node drains. An endpoint that never served streams may be healthy. */
+  get hasLostStream(): boolean {
+    return this.#hasServedStream && performance.now() < this.#pausedUntilMs;
   }
 
   /** Adds a call to the current stream. Returns undefined if the caller must send it as a unary RPC. Never rejects. */
@@ -124,6 +125,7 @@ export class Batcher implements StreamOwner {
     if (!isHealthy) this.onFailure();
     else if (this.#state === 'probing' && stream.isEmpty) {
       this.#state = 'verified';
+      this.#hasServedStream = true;
       this.window.setProbing(false);
     }
   }
