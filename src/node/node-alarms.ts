@@ -138,7 +138,7 @@ function outageText(
 }
 
 function doubtAlarms({ layout, clusterTime }: NodeParts): readonly Alarm[] {
-  // This call updates `isInDoubt`.
+  // Reading the time updates `isInDoubt`.
   clusterTime.nowMicros();
   if (!clusterTime.isInDoubt) return [];
   const effects = 'so it rejects scans, new watches and calls that involve a TTL';

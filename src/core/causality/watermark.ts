@@ -1,6 +1,6 @@
 /**
  * A store's watermark is a durable upper bound on its hybrid clock. It keeps that clock from following the wall clock into the past.
- * A node passes the cluster's time as its wall clock, so a clock that the majority overrules leaves no trace on the disk.
+ * A node passes the cluster's time as its wall clock, so a clock that the majority overrules doesn't move the watermark.
  */
 
 export const watermarkEveryMs = 1_500;

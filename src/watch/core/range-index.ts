@@ -80,7 +80,7 @@ function find<Item>(tree: Tree<Item>, range: NameRange): Tree<Item> {
 
 function collect<Item>(tree: Tree<Item>, name: string, found: Item[]): void {
   for (let node = tree; node !== undefined && name < node.reach; node = node.right) {
-    // A left child's reach needs no check until the name is past the child's start, and comparisons are most of the cost.
+    // Comparisons are most of the cost, so this loop descends to the left without checking each node's reach.
     while (name < node.from) {
       node = node.left;
       if (node === undefined) return;
