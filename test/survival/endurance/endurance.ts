@@ -16,6 +16,7 @@ import {
 import { metricSum } from '../../campaign/campaign-cluster.ts';
 import type { RealCluster, RealNode } from '../../support/clusters/real-cluster.ts';
 import { until } from '../../support/clusters/until.ts';
+import { diskBytes } from '../../support/disk-bytes.ts';
 import { Loops } from '../../support/loops.ts';
 import { Churn } from './churn.ts';
 import { Journal, journalBuckets } from './journal.ts';
@@ -27,6 +28,7 @@ const writersPerBucket = 2;
 const lockWaiters = 6;
 /** The pauses after each step, which keep the load at about one core in total. */
 const pauseMs = { key: 200, counter: 200, transfer: 400, lock: 100, visit: 2_000, bucket: 120_000 };
+const diskReadingMs = 2_000;
 const growthPercentMax = 10;
 
 export const endurance: Campaign = {
@@ -78,7 +80,9 @@ async function serve(
         await sleep(ms, undefined, { signal }).catch(() => signal.aborted);
       }),
     );
+  const disk: number[] = [];
   const loops = [
+    repeat(1, diskReadingMs, async () => void disk.push(diskBytes(steady.data))),
     ...journalBuckets.flatMap((bucket) => [
       repeat(writersPerBucket, pauseMs.key, () => journal.writeKey(client, bucket)),
       repeat(1, pauseMs.key, (turn) => shortLived.writeValue(client, bucket, turn)),
@@ -100,7 +104,9 @@ async function serve(
     await sleepUntil(round + 1);
     const usage = await usageOf(steady, probes, roundMs / 100);
     usages.push(usage);
-    say(`${journal.outcomes.applied} writes; ${steady.id} holds ${JSON.stringify(usage)}`);
+    say(
+      `${journal.outcomes.applied} writes; ${steady.id} holds ${JSON.stringify({ ...usage, diskBytes: disk.at(-1) })}`,
+    );
   }
   await load.disposeAsync();
 
@@ -129,7 +135,7 @@ async function serve(
       `unplanned restarts on ${steady.id}`,
       Number(steadyPids !== String([steady.pid, ...steady.memberPids])),
     ),
-    ...growthFigures(usages),
+    ...growthFigures(usages, disk),
   ];
 }
 
@@ -151,20 +157,26 @@ async function restart(cluster: RealCluster, round: number): Promise<string> {
 }
 
 /** A short run hasn't filled its caches and histories by halftime, so only the full-size run enforces these limits. */
-function growthFigures(usages: readonly MachineUsage[]): Figure[] {
+function growthFigures(usages: readonly MachineUsage[], disk: readonly number[]): Figure[] {
   const [middle, end] = [usages[Math.floor(usages.length / 2) - 1], usages.at(-1)] as [
     MachineUsage,
     MachineUsage,
   ];
-  const growth = (name: keyof MachineUsage): number => 100 * (end[name] / middle[name] - 1);
-  const limited = (what: string, name: keyof MachineUsage): Figure =>
-    speedTarget(atMost(`growth in the second half: ${what}`, growth(name), growthPercentMax, '%'));
+  const growth = (what: string, from: number, to: number): Figure =>
+    speedTarget(atMost(`growth in the second half: ${what}`, 100 * (to / from - 1), growthPercentMax, '%'));
+  const limited = (what: string, name: keyof MachineUsage): Figure => growth(what, middle[name], end[name]);
   return [
     limited('heap after a collection', 'heapBytes'),
     limited('file descriptors', 'descriptors'),
     limited('metric series', 'series'),
     limited('buffers, which include the caches', 'bufferBytes'),
     limited('resident memory', 'residentBytes'),
-    limited('disk usage', 'diskBytes'),
+    // Compactions move the disk usage by more than the limit, so two single readings would say little.
+    growth('mean disk usage', meanOfQuarter(disk, 2), meanOfQuarter(disk, 4)),
   ];
+}
+
+function meanOfQuarter(readings: readonly number[], quarter: number): number {
+  const part = readings.slice((readings.length * (quarter - 1)) / 4, (readings.length * quarter) / 4);
+  return part.reduce((sum, reading) => sum + reading, 0) / part.length;
 }

@@ -5,10 +5,9 @@ import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RealNode } from '../../support/clusters/real-cluster.ts';
-import { diskBytes } from '../../support/disk-bytes.ts';
 import type { ProcessUsage } from './usage-probe.ts';
 
-export type MachineUsage = ProcessUsage & { readonly series: number; readonly diskBytes: number };
+export type MachineUsage = ProcessUsage & { readonly series: number };
 
 const readings = 5;
 
@@ -30,7 +29,6 @@ export async function usageOf(machine: RealNode, directory: string, pauseMs: num
     residentBytes: lowest('residentBytes'),
     descriptors: lowest('descriptors'),
     series: lowest('series'),
-    diskBytes: lowest('diskBytes'),
   };
 }
 
@@ -48,6 +46,5 @@ async function read(machine: RealNode, directory: string): Promise<MachineUsage>
     residentBytes: total('residentBytes'),
     descriptors: total('descriptors'),
     series,
-    diskBytes: diskBytes(machine.data),
   };
 }

@@ -20,8 +20,12 @@ export interface Scheduler extends AsyncDisposable {
 const memberBudgetBytes: number = 256 * 2 ** 20;
 /** The record cache must fill early in the run, because its growth would hide a leak of buffers. */
 const recordCacheBytes = 8 * 2 ** 20;
-/** This is the shortest grace period that lets transactions commit in one round. */
-const graceMs = 600_000;
+/**
+ * A tombstone lives for about three grace periods, so the number of tombstones stops growing after a quarter of the run. The default
+ * length gives ten minutes, which is the shortest grace period that lets transactions commit in one round.
+ */
+const gracePeriodsPerRun = 12;
+const graceSecondsMin = 120;
 /** docs/operating/memory.md recommends these variables for a node with a memory limit. */
 const allocatorEnvironment = { MALLOC_ARENA_MAX: '2', MALLOC_MMAP_THRESHOLD_: '262144' };
 
@@ -48,6 +52,7 @@ export class SecuredCluster {
     certificates: BedCertificates,
     environmentOf: (id: string) => NodeJS.ProcessEnv = () => ({}),
   ): Promise<SecuredCluster> {
+    const graceMs = 1000 * Math.max(graceSecondsMin, Math.ceil(options.seconds / gracePeriodsPerRun));
     const settings = Object.entries({
       'tls.metrics': 'off',
       'memory.budget_bytes': (options.shards ?? 1) * memberBudgetBytes,
