@@ -2,6 +2,7 @@
 
 import { join } from 'node:path';
 import { planMemory } from '../../src/config/memory-budget.ts';
+import { allocatorEnvironment } from '../../test/support/clusters/allocator-environment.ts';
 import { type MemorySample, peak, untilIdle, withMemory } from '../profiling/server-usage.ts';
 import { install, type Language } from '../real-clients/install.ts';
 import {
@@ -26,8 +27,6 @@ export interface SoakOptions {
   readonly client: Language;
 }
 
-/** The allocator settings that docs/operating/memory.md prescribes, and that the Docker image and the systemd unit use. */
-const environment = { MALLOC_ARENA_MAX: '2', MALLOC_MMAP_THRESHOLD_: '262144' };
 const sliceSecondsMax = 10;
 /** The nodes with the default budget run one slice of half the length after this many slices of the limited nodes. */
 const slicesPerBaseline = 9;
@@ -49,7 +48,7 @@ export async function runSoak(session: Session, options: SoakOptions): Promise<n
         directory: join(session.directory, name),
         engine: session.engine,
         settings,
-        environment,
+        environment: allocatorEnvironment,
       }),
     );
   const limited = await start('limited', [`memory.budget_bytes=${budgetMiB * 2 ** 20}`]);

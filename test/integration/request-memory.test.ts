@@ -13,6 +13,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test
 import { Wan } from '../../src/dev/wan.ts';
 import { decodedSize, type MessageShape, shapeOf } from '../../src/grpc-server/decoded-size.ts';
 import { registry } from '../../src/http-api/connect-protocols.ts';
+import { allocatorEnvironment } from '../support/clusters/allocator-environment.ts';
 import { RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
 import { field, longestRequest } from '../support/grpc/large-requests.ts';
 import { grpcMessage } from '../support/grpc/raw-http2.ts';
@@ -127,7 +128,7 @@ describe.skipIf(process.platform !== 'linux').each(['own', 'node'])('listen.http
         'http.api=true',
         'cluster.partitions=64',
       ],
-      of: () => ({ environment: { MALLOC_ARENA_MAX: '2', MALLOC_MMAP_THRESHOLD_: '262144' } }),
+      of: () => ({ environment: allocatorEnvironment }),
     });
     node = cluster.node(0);
     for (const name of ['k', ...Array(20).keys()])

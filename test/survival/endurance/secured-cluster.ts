@@ -8,6 +8,7 @@ import { type BedCertificates, bedName } from '../../../clients/conformance/bed-
 import { Client } from '../../../clients/typescript/src/index.ts';
 import type { CampaignOptions } from '../../campaign/campaign.ts';
 import { program, runKindredWith, startCluster } from '../../campaign/campaign-cluster.ts';
+import { allocatorEnvironment } from '../../support/clusters/allocator-environment.ts';
 import type { RealCluster } from '../../support/clusters/real-cluster.ts';
 import { linearizableBucket } from '../../workload/workload-buckets.ts';
 
@@ -26,8 +27,6 @@ const recordCacheBytes = 8 * 2 ** 20;
  */
 const gracePeriodsPerRun = 12;
 const graceSecondsMin = 120;
-/** docs/operating/memory.md recommends these variables for a node with a memory limit. */
-const allocatorEnvironment = { MALLOC_ARENA_MAX: '2', MALLOC_MMAP_THRESHOLD_: '262144' };
 
 export class SecuredCluster {
   readonly cluster: RealCluster;
