@@ -326,16 +326,22 @@ async def test_unsuitable_calls_stay_unary(node: BatchingNode, busy: Any) -> Non
     assert node.metadata[-1]["authorization"] == "Bearer new"
 
 
-def fill_window(client: Any) -> tuple[Any, list[Any]]:
+async def fill_window(client: Any) -> tuple[Any, list[Any]]:
     window = batchers(client)[0].window
+    slots: list[Any] = []
+
+    def has_filled_wide_window() -> bool:
+        slots.extend(iter(window.try_enter, None))
+        return len(slots) > _call_window.CALLS_MAX // 2
+
     # The thread that ended the probe may not have widened the window yet.
-    window.set_probing(False)
-    return window, list(iter(window.try_enter, None))
+    await until(has_filled_wide_window)
+    return window, slots
 
 
 async def test_waiting_calls_go_out_oldest_first(node: BatchingNode, busy: Any) -> None:
     client = await busy()
-    window, slots = fill_window(client)
+    window, slots = await fill_window(client)
     calls: list[asyncio.Task[Any]] = []
     for key in ("ann", "ben", "cem"):
         calls.append(put(client, key))
@@ -347,7 +353,7 @@ async def test_waiting_calls_go_out_oldest_first(node: BatchingNode, busy: Any) 
 
 async def test_call_that_ends_while_it_waits_is_not_sent(node: BatchingNode, busy: Any) -> None:
     client = await busy()
-    window, slots = fill_window(client)
+    window, slots = await fill_window(client)
     error = await error_of(put(client.with_options(timeout=0.05), "late"))
     assert (error.code, error.outcome) == (grpc.StatusCode.DEADLINE_EXCEEDED, Outcome.NOT_APPLIED)
 
@@ -376,7 +382,7 @@ async def test_window_skips_a_call_that_has_little_time_left() -> None:
 
 async def test_stuck_calls_stop_counting(busy: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     client = await busy()
-    fill_window(client)
+    await fill_window(client)
     monkeypatch.setattr(_call_window, "STUCK_S", 0.01)
     await put(client, "ann")
 
@@ -396,7 +402,7 @@ async def test_waiting_call_leaves_a_paused_node_only_if_it_has_served_streams(
             await put(client, "probe")
         endpoints.in_flight.clear()
         await until(lambda: batchers(client)[0]._probe is None)
-        window, slots = fill_window(client)
+        window, slots = await fill_window(client)
         calls = [put(client, f"key-{number}") for number in range(4)]
         await until(lambda: len(window.waiting) + sum(each.done() for each in calls) == len(calls))
         assert window.waiting

@@ -490,9 +490,11 @@ class BatchingTest {
 
   /** Takes the window's free slots, and returns one of them. */
   private CallWindow.Slot fillWindow() {
-    // The thread that ended the probe may not have widened the window yet.
-    batcher(node).window().widen();
     CallWindow.Slot slot = batcher(node).window().tryEnter();
+    // The thread that ended the probe may not have widened the window yet.
+    for (int taken = 1; taken < Batcher.CALLS_MAX / 2; taken++) {
+      waitUntil(() -> batcher(node).window().tryEnter() != null);
+    }
     waitUntil(() -> batcher(node).window().tryEnter() == null);
     return slot;
   }
