@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { bucketOf } from '../../test/support/services/comparable-replica.ts';
@@ -130,7 +131,7 @@ test('counts divergent keys, and counts keys left at the deadline as unknown', a
     views(record(5), record(1)),
     views('unreachable', record(1)),
   ];
-  const keys = responses.map((_, index) => ({ bucket, recordKey: Buffer.from([index]) }));
+  const keys = responses.map((_, index) => ({ bucket, recordKey: Buffer.from([index]), bytes: 1 }));
   const coordination = { inspect: async (key: Uint8Array) => responses[key[0] as number] as ReplicaView[] };
   expect(await measureDivergence(coordination, env, keys, 1_000)).toEqual({
     sampled: 3,
@@ -151,4 +152,36 @@ test('counts divergent keys, and counts keys left at the deadline as unknown', a
     unansweredBy: [],
     oldestMs: undefined,
   });
+});
+
+/** Measures equal replicas for five seconds. The second replica responds after `roundTripMs`. */
+async function measureDistant(keys: number, bytes: number, roundTripMs: number) {
+  const env = new FakeEnv();
+  const inFlight = { now: 0, most: 0 };
+  const inspect = async (_key: Uint8Array, _bucket: unknown, deadlineMs: number) => {
+    const leftMs = deadlineMs - env.clock.monotonicMs();
+    inFlight.most = Math.max(inFlight.most, ++inFlight.now);
+    await new Promise<void>((resolve) => env.timers.after(Math.min(leftMs, roundTripMs), resolve));
+    inFlight.now--;
+    return views(record(1), leftMs < roundTripMs ? 'unreachable' : record(1));
+  };
+  const sample = Array(keys).fill({ bucket, recordKey: Buffer.from('k'), bytes });
+  const measured = measureDivergence({ inspect }, env, sample, env.clock.monotonicMs() + 5_000);
+  for (; inFlight.now > 0; await setImmediate()) env.advance(100);
+  return { ...(await measured), inFlightMax: inFlight.most };
+}
+
+test('compares the default sample with a replica on another continent', async () => {
+  expect(await measureDistant(1_000, 100, 300)).toMatchObject({ sampled: 1_000, unknown: 0 });
+});
+
+test('names only a replica that has stopped responding, not one that the deadline cut off', async () => {
+  const { unknown, unansweredBy } = await measureDistant(10_000, 100, 300);
+  expect(unknown).toBeGreaterThan(0);
+  expect(unansweredBy).toEqual([]);
+  expect(await measureDistant(10_000, 100, 60_000)).toMatchObject({ sampled: 0, unansweredBy: ['n1'] });
+});
+
+test('reads only a few large records at once', async () => {
+  expect(await measureDistant(100, 2 ** 20, 100)).toMatchObject({ sampled: 100, inFlightMax: 16 });
 });

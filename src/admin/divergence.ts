@@ -27,6 +27,8 @@ export interface SampledStore {
 export interface SampledKey {
   readonly bucket: Bucket;
   readonly recordKey: Uint8Array;
+  /** The size of the local record. */
+  readonly bytes: number;
 }
 
 export interface Divergence {
@@ -45,7 +47,10 @@ export interface Divergence {
 const keysPerPartition = 16;
 /** The maximum number of records to read per partition. */
 const recordsPerPartition = 10_000;
-const inspectConcurrency = 16;
+/** A distant replica needs many concurrent reads to finish in time, but large records must not fill the memory. */
+const concurrentReads = { min: 16, max: 128, bytes: 8 * 2 ** 20 };
+/** No comparison starts after this share of the time, so that the deadline doesn't make a healthy replica look unresponsive. */
+const startingShare = 0.8;
 
 /** Returns the local records that a divergence measurement samples. */
 export function sampledRecords(
@@ -91,7 +96,7 @@ export async function sampleStoreKeys(
       const held = store.bucketOf(recordKey, read);
       if (held === undefined || (bucket !== undefined && held !== bucket)) continue;
       seen++;
-      const key = { bucket: held, recordKey };
+      const key = { bucket: held, recordKey, bytes: read.kind === 'found' ? read.record.length : 0 };
       const place = chosen.length < most ? chosen.length : Math.floor(random.fraction() * seen);
       const replaced = chosen[place];
       if (place < most) chosen[place] = key;
@@ -114,8 +119,12 @@ export async function measureDivergence(
   let divergent = 0;
   const silent = new Set<NodeId>();
   let oldestMicros: number | undefined;
-  await forEachConcurrently(keys, inspectConcurrency, async ({ bucket, recordKey }) => {
-    if (env.clock.monotonicMs() >= deadlineMs) return;
+  const startedMs = env.clock.monotonicMs();
+  const lastStartMs = startedMs + startingShare * (deadlineMs - startedMs);
+  const fitting = Math.floor(concurrentReads.bytes / Math.max(1, ...keys.map(({ bytes }) => bytes)));
+  const concurrency = Math.min(concurrentReads.max, Math.max(concurrentReads.min, fitting));
+  await forEachConcurrently(keys, concurrency, async ({ bucket, recordKey }) => {
+    if (env.clock.monotonicMs() >= lastStartMs) return;
     const views = await coordination.inspect(recordKey, bucket, deadlineMs);
     for (const { node, response } of views) if (response.kind === 'unreachable') silent.add(node);
     const compared = compareViews(views, bucket);

@@ -147,7 +147,7 @@ await step('the commands work from a host that reaches only its endpoint', async
   drop('iifname desk oifname != db1', 'iifname desk tcp dport != 7400');
   await eventually(() => desk.run('kindred status'));
   await desk.run(`kindred put cart milk; kindred inspect cart; kindred locate cart; kindred top; kindred cluster status
-    kindred region wait us; kindred region wait eu; kindred repair --watch; kindred divergence
+    kindred region wait us; kindred region wait eu; kindred repair --watch; kindred divergence --sample 100
     kindred backup --repo backups --no-encryption`);
 });
 

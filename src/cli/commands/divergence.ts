@@ -94,7 +94,10 @@ function summary(responses: readonly MeasureDivergenceResponse[]): string {
       : `${divergent} of ${sampled} sampled keys differ (${shareText}%)`;
   if (unknown === 0) return known;
   const silent = [...new Set(responses.flatMap((response) => response.unansweredBy))].sort();
-  const why = silent.length === 0 ? 'before the timeout' : `because ${silent.join(', ')} did not respond`;
+  const why =
+    silent.length === 0
+      ? 'before the timeout, so lower --sample'
+      : `because ${silent.join(', ')} did not respond`;
   return `${known}; ${unknown} could not be compared ${why}`;
 }
 

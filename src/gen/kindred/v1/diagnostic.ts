@@ -389,7 +389,7 @@ export interface MeasureDivergenceResponse {
   sampled: number;
   /** The number of compared keys whose replicas differed. */
   divergent: number;
-  /** The number of keys that couldn't be compared because a replica didn't respond. */
+  /** The number of keys that couldn't be compared because a replica didn't respond or the call ran out of time. */
   unknown: number;
   /** The age of the oldest write that a replica was missing. It is unset if no write was missing. */
   oldestDivergence:

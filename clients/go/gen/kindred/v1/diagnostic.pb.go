@@ -1602,7 +1602,7 @@ type MeasureDivergenceResponse struct {
 	Sampled uint32 `protobuf:"varint,1,opt,name=sampled,proto3" json:"sampled,omitempty"`
 	// The number of compared keys whose replicas differed.
 	Divergent uint32 `protobuf:"varint,2,opt,name=divergent,proto3" json:"divergent,omitempty"`
-	// The number of keys that couldn't be compared because a replica didn't respond.
+	// The number of keys that couldn't be compared because a replica didn't respond or the call ran out of time.
 	Unknown uint32 `protobuf:"varint,3,opt,name=unknown,proto3" json:"unknown,omitempty"`
 	// The age of the oldest write that a replica was missing. It is unset if no write was missing.
 	OldestDivergence *durationpb.Duration `protobuf:"bytes,4,opt,name=oldest_divergence,json=oldestDivergence,proto3" json:"oldest_divergence,omitempty"`

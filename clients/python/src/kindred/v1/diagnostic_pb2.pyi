@@ -936,7 +936,7 @@ class MeasureDivergenceResponse(_message.Message):
     divergent: _builtins.int
     """The number of compared keys whose replicas differed."""
     unknown: _builtins.int
-    """The number of keys that couldn't be compared because a replica didn't respond."""
+    """The number of keys that couldn't be compared because a replica didn't respond or the call ran out of time."""
     @_builtins.property
     def oldest_divergence(self) -> _duration_pb2.Duration:
         """The age of the oldest write that a replica was missing. It is unset if no write was missing."""

@@ -1729,7 +1729,7 @@ pub struct MeasureDivergenceResponse {
     /// The number of compared keys whose replicas differed.
     #[prost(uint32, tag="2")]
     pub divergent: u32,
-    /// The number of keys that couldn't be compared because a replica didn't respond.
+    /// The number of keys that couldn't be compared because a replica didn't respond or the call ran out of time.
     #[prost(uint32, tag="3")]
     pub unknown: u32,
     /// The age of the oldest write that a replica was missing. It is unset if no write was missing.
