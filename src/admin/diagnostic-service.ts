@@ -33,7 +33,7 @@ import { mergedVersion } from '../key-value/merged-value.ts';
 import { type KeyLimits, namedBucket, namedKey } from '../key-value/named-key.ts';
 import { versionMessage } from '../key-value/read-response.ts';
 import { clusterHealth, type HealthSource } from './cluster-health.ts';
-import { measureDivergence, mergeViews, type SampledStore, sampleStoreKeys } from './divergence.ts';
+import { measureSample, mergeViews, type SampledStore } from './divergence.ts';
 import { nodeMessage, nodeStateMessage, type TopologyDependencies } from './topology-service.ts';
 
 /** A node's health. Gauge names end with their unit. */
@@ -59,7 +59,7 @@ const sampleKeysDefault = 1_000;
 const sampleKeysMax = 10_000;
 
 export function diagnosticService(dependencies: DiagnosticDependencies, limits: KeyLimits): Service {
-  const { self, env, coordination, topology, snapshot, sampledStore, hotSpots } = dependencies;
+  const { self, env, coordination, topology, snapshot, hotSpots } = dependencies;
   const { layout } = topology;
   return service(
     DiagnosticServiceDefinition,
@@ -96,11 +96,7 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
         const count = sampleSize(request);
         const bucket =
           request.bucket === '' ? undefined : namedBucket(request.bucket, layout.buckets, 'bucket');
-        const nowMs = env.clock.monotonicMs();
-        // Spend half of the time sampling keys and the other half querying their replicas.
-        const sampleUntilMs = nowMs + (call.deadlineMs - nowMs) / 2;
-        const keys = await sampleStoreKeys(sampledStore, env, bucket, count, sampleUntilMs);
-        const divergence = await measureDivergence(coordination, env, keys, call.deadlineMs);
+        const divergence = await measureSample(dependencies, bucket, count, call.deadlineMs);
         const { sampled, divergent, unknown, unansweredBy, oldestMs } = divergence;
         const oldestDivergence = oldestMs === undefined ? undefined : durationOfMs(oldestMs);
         return { sampled, divergent, unknown, oldestDivergence, unansweredBy: [...unansweredBy] };

@@ -5,7 +5,13 @@ import { bucketOf } from '../../test/support/services/comparable-replica.ts';
 import type { ReplicaView } from '../coordinator/operation.ts';
 import type { Version, VersionedRecord } from '../core/causality/record.ts';
 import { nodeId, type PartitionId, partitionId, replicaId } from '../core/identity.ts';
-import { compareViews, measureDivergence, type SampledStore, sampleStoreKeys } from './divergence.ts';
+import {
+  compareViews,
+  measureDivergence,
+  measureSample,
+  type SampledStore,
+  sampleStoreKeys,
+} from './divergence.ts';
 
 const bucket = bucketOf('default', 3);
 const other = bucketOf('other', 2);
@@ -154,34 +160,56 @@ test('counts divergent keys, and counts keys left at the deadline as unknown', a
   });
 });
 
-/** Measures equal replicas for five seconds. The second replica responds after `roundTripMs`. */
-async function measureDistant(keys: number, bytes: number, roundTripMs: number) {
+/** Measures equal replicas of keys with the given sizes. The second replica responds after `roundTripMs`. */
+async function measureDistant(sizes: readonly number[], roundTripMs: number, timeoutMs = 5_000) {
   const env = new FakeEnv();
   const inFlight = { now: 0, most: 0 };
+  const timedOut: ReplicaView = { node: nodeId('n1'), response: { kind: 'unreachable', why: 'timed-out' } };
   const inspect = async (_key: Uint8Array, _bucket: unknown, deadlineMs: number) => {
     const leftMs = deadlineMs - env.clock.monotonicMs();
     inFlight.most = Math.max(inFlight.most, ++inFlight.now);
     await new Promise<void>((resolve) => env.timers.after(Math.min(leftMs, roundTripMs), resolve));
     inFlight.now--;
-    return views(record(1), leftMs < roundTripMs ? 'unreachable' : record(1));
+    return leftMs < roundTripMs ? [...views(record(1)), timedOut] : views(record(1), record(1));
   };
-  const sample = Array(keys).fill({ bucket, recordKey: Buffer.from('k'), bytes });
-  const measured = measureDivergence({ inspect }, env, sample, env.clock.monotonicMs() + 5_000);
-  for (; inFlight.now > 0; await setImmediate()) env.advance(100);
+  const keys = sizes.map((bytes) => ({ bucket, recordKey: Buffer.from('k'), bytes }));
+  const measured = measureDivergence({ inspect }, env, keys, env.clock.monotonicMs() + timeoutMs);
+  for (await setImmediate(); inFlight.now > 0; await setImmediate()) env.advance(100);
   return { ...(await measured), inFlightMax: inFlight.most };
 }
 
-test('compares the default sample with a replica on another continent', async () => {
-  expect(await measureDistant(1_000, 100, 300)).toMatchObject({ sampled: 1_000, unknown: 0 });
-});
+const small = (count: number): number[] => Array(count).fill(100);
+const large = (count: number): number[] => Array(count).fill(2 ** 20);
 
-test('names only a replica that has stopped responding, not one that the deadline cut off', async () => {
-  const { unknown, unansweredBy } = await measureDistant(10_000, 100, 300);
-  expect(unknown).toBeGreaterThan(0);
-  expect(unansweredBy).toEqual([]);
-  expect(await measureDistant(10_000, 100, 60_000)).toMatchObject({ sampled: 0, unansweredBy: ['n1'] });
+test('compares the default sample with a replica on another continent', async () => {
+  expect(await measureDistant([...large(10), ...small(990)], 300)).toMatchObject({ sampled: 1_000 });
 });
 
 test('reads only a few large records at once', async () => {
-  expect(await measureDistant(100, 2 ** 20, 100)).toMatchObject({ sampled: 100, inFlightMax: 16 });
+  expect(await measureDistant(large(100), 100)).toMatchObject({ sampled: 100, inFlightMax: 16 });
+});
+
+test.each([1_000, 5_000])('does not name a replica that a timeout of %i ms cut off', async (timeoutMs) => {
+  const { unknown, unansweredBy } = await measureDistant(small(10_000), 300, timeoutMs);
+  expect(unknown).toBeGreaterThan(0);
+  expect(unansweredBy).toEqual([]);
+});
+
+test('names a replica that never responds', async () => {
+  expect(await measureDistant(small(1_000), 60_000)).toMatchObject({ sampled: 0, unansweredBy: ['n1'] });
+});
+
+test('the sample is unknown if the time runs out before the first key, but not if the store is empty', async () => {
+  const env = new FakeEnv();
+  const coordination = { inspect: async () => views(record(1), record(1)) };
+  const measure = (keys: string[], timeoutMs: number) =>
+    measureSample(
+      { sampledStore: storeOf([keys]), coordination, env },
+      bucket,
+      10,
+      env.clock.monotonicMs() + timeoutMs,
+    );
+  expect(await measure(['k'], 0)).toMatchObject({ sampled: 0, unknown: 10 });
+  expect(await measure(['k'], 1_000)).toMatchObject({ sampled: 1, unknown: 0 });
+  expect(await measure([], 1_000)).toMatchObject({ sampled: 0, unknown: 0 });
 });

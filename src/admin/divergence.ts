@@ -24,6 +24,12 @@ export interface SampledStore {
   bucketOf(recordKey: Uint8Array, read: StoredRead): Bucket | undefined;
 }
 
+interface DivergenceDependencies {
+  readonly sampledStore: SampledStore;
+  readonly coordination: Pick<Coordination, 'inspect'>;
+  readonly env: Env;
+}
+
 export interface SampledKey {
   readonly bucket: Bucket;
   readonly recordKey: Uint8Array;
@@ -48,9 +54,8 @@ const keysPerPartition = 16;
 /** The maximum number of records to read per partition. */
 const recordsPerPartition = 10_000;
 /** A distant replica needs many concurrent reads to finish in time, but large records must not fill the memory. */
-const concurrentReads = { min: 16, max: 128, bytes: 8 * 2 ** 20 };
-/** No comparison starts after this share of the time, so that the deadline doesn't make a healthy replica look unresponsive. */
-const startingShare = 0.8;
+const concurrentReads = { small: 128, large: 16 };
+const smallBytesMax = 64 * 1_024;
 
 /** Returns the local records that a divergence measurement samples. */
 export function sampledRecords(
@@ -70,6 +75,21 @@ export function sampledRecords(
       return layout.bucketOf(recordKey);
     },
   };
+}
+
+/** Spends up to half of the time on sampling `count` keys, and the rest on comparing their replicas. Rejects with EngineError. */
+export async function measureSample(
+  { sampledStore, coordination, env }: DivergenceDependencies,
+  bucket: Bucket | undefined,
+  count: number,
+  deadlineMs: number,
+): Promise<Divergence> {
+  const untilMs = (env.clock.monotonicMs() + deadlineMs) / 2;
+  const keys = await sampleStoreKeys(sampledStore, env, bucket, count, untilMs);
+  // A store that couldn't be read in time must not look like an empty one.
+  if (keys.length === 0 && env.clock.monotonicMs() >= untilMs)
+    return { sampled: 0, divergent: 0, unknown: count, unansweredBy: [], oldestMs: undefined };
+  return await measureDivergence(coordination, env, keys, deadlineMs);
 }
 
 /** Samples up to `count` keys, stopping early at the monotonic time `untilMs`. Rejects with EngineError. */
@@ -117,16 +137,17 @@ export async function measureDivergence(
 ): Promise<Divergence> {
   let sampled = 0;
   let divergent = 0;
+  const responded = new Set<NodeId>();
   const silent = new Set<NodeId>();
   let oldestMicros: number | undefined;
-  const startedMs = env.clock.monotonicMs();
-  const lastStartMs = startedMs + startingShare * (deadlineMs - startedMs);
-  const fitting = Math.floor(concurrentReads.bytes / Math.max(1, ...keys.map(({ bytes }) => bytes)));
-  const concurrency = Math.min(concurrentReads.max, Math.max(concurrentReads.min, fitting));
-  await forEachConcurrently(keys, concurrency, async ({ bucket, recordKey }) => {
-    if (env.clock.monotonicMs() >= lastStartMs) return;
+  const compare = async ({ bucket, recordKey }: SampledKey): Promise<void> => {
+    if (env.clock.monotonicMs() >= deadlineMs) return;
     const views = await coordination.inspect(recordKey, bucket, deadlineMs);
-    for (const { node, response } of views) if (response.kind === 'unreachable') silent.add(node);
+    for (const { node, response } of views) {
+      if (response.kind !== 'unreachable') responded.add(node);
+      // The deadline also cuts off the last reads from a healthy replica.
+      else if (response.why !== 'timed-out' || !responded.has(node)) silent.add(node);
+    }
     const compared = compareViews(views, bucket);
     if (compared === 'unknown') return;
     sampled++;
@@ -134,7 +155,12 @@ export async function measureDivergence(
     divergent++;
     const { lackedSinceMicros: since } = compared;
     if (since !== undefined && (oldestMicros === undefined || since < oldestMicros)) oldestMicros = since;
-  });
+  };
+  const { small = [], large = [] } = Object.groupBy(keys, ({ bytes }) =>
+    bytes > smallBytesMax ? 'large' : 'small',
+  );
+  await forEachConcurrently(small, concurrentReads.small, compare);
+  await forEachConcurrently(large, concurrentReads.large, compare);
   const nowMicros = env.clock.wallMicros();
   const oldestMs = oldestMicros === undefined ? undefined : Math.max(0, nowMicros - oldestMicros) / 1_000;
   return { sampled, divergent, unknown: keys.length - sampled, unansweredBy: [...silent].sort(), oldestMs };

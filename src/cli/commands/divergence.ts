@@ -96,7 +96,7 @@ function summary(responses: readonly MeasureDivergenceResponse[]): string {
   const silent = [...new Set(responses.flatMap((response) => response.unansweredBy))].sort();
   const why =
     silent.length === 0
-      ? 'before the timeout, so lower --sample'
+      ? 'before the timeout. Try a smaller --sample or a longer --timeout.'
       : `because ${silent.join(', ')} did not respond`;
   return `${known}; ${unknown} could not be compared ${why}`;
 }

@@ -362,7 +362,7 @@ test('divergence queries every node and sums the results', async () => {
   n1.divergence = { unknown: 4 };
   n2.divergence = {};
   expect((await run('divergence')).out).toContain(
-    'no keys were compared; 4 could not be compared before the timeout, so lower --sample\n',
+    'no keys were compared; 4 could not be compared before the timeout. Try a smaller --sample or a longer --timeout.\n',
   );
   n1.divergence = n2.divergence = { sampled: 5 };
   const equal = await run('divergence');

@@ -171,7 +171,7 @@ function growthFigures(usages: readonly MachineUsage[], disk: readonly number[])
     limited('metric series', 'series'),
     limited('buffers, which include the caches', 'bufferBytes'),
     limited('resident memory', 'residentBytes'),
-    // Compactions move the disk usage by more than the limit, so two single readings would say little.
+    // Compactions make disk usage swing by more than the limit, so compare averages instead of single readings.
     growth('mean disk usage', meanOfQuarter(disk, 2), meanOfQuarter(disk, 4)),
   ];
 }

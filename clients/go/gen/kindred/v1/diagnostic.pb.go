@@ -1598,7 +1598,7 @@ func (x *MeasureDivergenceRequest) GetSampleKeys() uint32 {
 type MeasureDivergenceResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of keys that were compared across all their replicas. It is lower than the requested sample size if the
-	// node doesn't have enough keys.
+	// node doesn't have enough keys, or can't read them in time.
 	Sampled uint32 `protobuf:"varint,1,opt,name=sampled,proto3" json:"sampled,omitempty"`
 	// The number of compared keys whose replicas differed.
 	Divergent uint32 `protobuf:"varint,2,opt,name=divergent,proto3" json:"divergent,omitempty"`
@@ -1606,8 +1606,8 @@ type MeasureDivergenceResponse struct {
 	Unknown uint32 `protobuf:"varint,3,opt,name=unknown,proto3" json:"unknown,omitempty"`
 	// The age of the oldest write that a replica was missing. It is unset if no write was missing.
 	OldestDivergence *durationpb.Duration `protobuf:"bytes,4,opt,name=oldest_divergence,json=oldestDivergence,proto3" json:"oldest_divergence,omitempty"`
-	// The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
-	// than 0, the call ran out of time before it could query the remaining keys.
+	// The IDs of the nodes that were unreachable, or that responded to no query in time. If the list is empty but
+	// `unknown` is greater than 0, the call ran out of time before it could compare the remaining keys.
 	UnansweredBy  []string `protobuf:"bytes,5,rep,name=unanswered_by,json=unansweredBy,proto3" json:"unanswered_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

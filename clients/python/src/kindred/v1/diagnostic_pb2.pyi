@@ -931,7 +931,7 @@ class MeasureDivergenceResponse(_message.Message):
     UNANSWERED_BY_FIELD_NUMBER: _builtins.int
     sampled: _builtins.int
     """The number of keys that were compared across all their replicas. It is lower than the requested sample size if the
-    node doesn't have enough keys.
+    node doesn't have enough keys, or can't read them in time.
     """
     divergent: _builtins.int
     """The number of compared keys whose replicas differed."""
@@ -943,8 +943,8 @@ class MeasureDivergenceResponse(_message.Message):
 
     @_builtins.property
     def unanswered_by(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
-        than 0, the call ran out of time before it could query the remaining keys.
+        """The IDs of the nodes that were unreachable, or that responded to no query in time. If the list is empty but
+        `unknown` is greater than 0, the call ran out of time before it could compare the remaining keys.
         """
 
     def __init__(

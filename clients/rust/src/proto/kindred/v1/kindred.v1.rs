@@ -1723,7 +1723,7 @@ pub struct MeasureDivergenceRequest {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MeasureDivergenceResponse {
     /// The number of keys that were compared across all their replicas. It is lower than the requested sample size if the
-    /// node doesn't have enough keys.
+    /// node doesn't have enough keys, or can't read them in time.
     #[prost(uint32, tag="1")]
     pub sampled: u32,
     /// The number of compared keys whose replicas differed.
@@ -1735,8 +1735,8 @@ pub struct MeasureDivergenceResponse {
     /// The age of the oldest write that a replica was missing. It is unset if no write was missing.
     #[prost(message, optional, tag="4")]
     pub oldest_divergence: ::core::option::Option<::prost_types::Duration>,
-    /// The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
-    /// than 0, the call ran out of time before it could query the remaining keys.
+    /// The IDs of the nodes that were unreachable, or that responded to no query in time. If the list is empty but
+    /// `unknown` is greater than 0, the call ran out of time before it could compare the remaining keys.
     #[prost(string, repeated, tag="5")]
     pub unanswered_by: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }

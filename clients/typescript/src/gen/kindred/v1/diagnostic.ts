@@ -374,7 +374,7 @@ export interface MeasureDivergenceRequest {
 export interface MeasureDivergenceResponse {
   /**
    * The number of keys that were compared across all their replicas. It is lower than the requested sample size if the
-   * node doesn't have enough keys.
+   * node doesn't have enough keys, or can't read them in time.
    */
   sampled: number;
   /** The number of compared keys whose replicas differed. */
@@ -386,8 +386,8 @@ export interface MeasureDivergenceResponse {
     | Duration
     | undefined;
   /**
-   * The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
-   * than 0, the call ran out of time before it could query the remaining keys.
+   * The IDs of the nodes that were unreachable, or that responded to no query in time. If the list is empty but
+   * `unknown` is greater than 0, the call ran out of time before it could compare the remaining keys.
    */
   unansweredBy: string[];
 }
