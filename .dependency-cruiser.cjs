@@ -16,7 +16,7 @@ const layers = [
   ...['reconfiguration', 'linearizable', 'repair', 'coordinator', 'replica', 'membership'],
   ...['access', 'context'],
   ...['grpc-server', 'storage', 'peer-link', 'http2', 'tls'],
-  ...['gen', 'observe', 'config', 'env', 'core'],
+  ...['previous-release', 'gen', 'observe', 'config', 'env', 'core'],
 ];
 
 /** The features that run in the background or between nodes. */

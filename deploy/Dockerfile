@@ -1,5 +1,5 @@
 # Build the Kindred image from the repository root:
-#   docker build -f deploy/Dockerfile -t kindred:0.8.0 .
+#   docker build -f deploy/Dockerfile -t kindred:0.9.0 .
 # To use an existing Linux archive instead of building one, add `--build-context archive=DIRECTORY`.
 
 FROM node:24-trixie-slim AS build

@@ -4,7 +4,7 @@
 name: kindred
 
 x-node: &node
-  image: kindred:0.8.0
+  image: kindred:0.9.0
   pull_policy: never
   environment:
     KINDRED_CLUSTER_ID: compose

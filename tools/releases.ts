@@ -14,9 +14,13 @@ export const releaseCommits = {
   '0.5.0': 'e8ceb0b9a06860547c70f45d6aeff99860684982',
   '0.6.0': 'dced065bb3dea7a2577e4f5e140714b510fb957b',
   '0.7.0': '399c9d48e46838943f48626b3f95b2e090ada8db',
+  '0.8.0': '2191e9bac1a74799bdc9c7496ae3c7b55948e9cd',
 } as const;
 
 export type Release = keyof typeof releaseCommits;
+
+/** The only release whose nodes, clients and commands work with this one. The older ones only supply data and backups. */
+export const previousRelease = '0.8.0' satisfies Release;
 
 /** The versions of all earlier releases, oldest first. */
 export const releases: readonly Release[] = Object.keys(releaseCommits) as Release[];

@@ -26,7 +26,7 @@ const (
 	// connectTimeout limits how long connecting to one endpoint may take.
 	connectTimeout = 2 * time.Second
 
-	userAgent = "kindred-go/0.8.0"
+	userAgent = "kindred-go/0.9.0"
 
 	// This is the size of the largest protobuf message.
 	// Replicas never reject a merge, so a lower limit could make a key unreadable.

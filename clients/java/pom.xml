@@ -6,7 +6,7 @@
 
   <groupId>io.github.kindred-db</groupId>
   <artifactId>kindred-db-parent</artifactId>
-  <version>0.8.0</version>
+  <version>0.9.0</version>
   <packaging>pom</packaging>
 
   <name>Kindred for Java</name>

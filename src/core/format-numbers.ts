@@ -40,5 +40,7 @@ export const touchesFormat = 14;
 /** Local. The front log may have writes that RocksDB lacks. The engine stores this number only for that time, and hides it from its callers. */
 export const frontLogFormat = 15;
 
+/** The format that every open store has at least. It can hold every record of the formats before it. */
+export const baseFormat = 14;
 /** The newest format that this release accepts in a store's identity, and offers to its peers. */
 export const newestFormat = 14;

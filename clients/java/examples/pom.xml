@@ -7,7 +7,7 @@
   <parent>
     <groupId>io.github.kindred-db</groupId>
     <artifactId>kindred-db-parent</artifactId>
-    <version>0.8.0</version>
+    <version>0.9.0</version>
   </parent>
 
   <artifactId>kindred-db-examples</artifactId>

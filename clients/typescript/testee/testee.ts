@@ -64,7 +64,7 @@ export class Testee {
   readonly #iterations = new Iterations();
   readonly #adding = new Adding();
   readonly #handlers: Readonly<Record<string, Handler>> = {
-    hello: () => ({ language: 'typescript', version: '0.8.0', features: [] }),
+    hello: () => ({ language: 'typescript', version: '0.9.0', features: [] }),
     connect: (request) => this.#connect(request),
     close: (request) => this.#closeClient(request),
     get: async (request, signal) => getResultJson(await get(this.#store(request), request, signal)),

@@ -12,7 +12,7 @@ import (
 	kindred "github.com/kindred-db/kindred/clients/go"
 )
 
-const version = "0.8.0"
+const version = "0.9.0"
 
 // A testee holds the objects that requests refer to by name.
 type testee struct {

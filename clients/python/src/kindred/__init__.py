@@ -97,7 +97,7 @@ from kindred.values import (
 )
 from kindred.watch import AsyncWatch, Changed, Gap, Synced, Watch, WatchEvent
 
-__version__ = "0.8.0"
+__version__ = "0.9.0"
 
 __all__ = [
     "BYTES_CODEC",

@@ -125,7 +125,7 @@ final class Operations {
   private static JsonObject hello() {
     JsonObject json = new JsonObject();
     json.addProperty("language", "java");
-    json.addProperty("version", "0.8.0");
+    json.addProperty("version", "0.9.0");
     json.add("features", new JsonArray());
     return json;
   }
