@@ -33,7 +33,7 @@ import {
   replicationOfClass,
 } from '../core/layout/owner-class.ts';
 import { inEither, inFirstOnly } from '../core/layout/partition-lists.ts';
-import { Placement, type ReplicaOrder } from '../core/layout/placement.ts';
+import { Placement } from '../core/layout/placement.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { type Replication, replicationText } from '../core/layout/regions.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
@@ -85,8 +85,6 @@ export class ClusterLayout implements Layout {
   readonly #changed = new Map<OwnerClass, readonly ChangedPartition[]>();
   /** Caches placements by their inputs. A placement takes about 10 ms to build, and is reused in every phase of a change. */
   #placements = new Map<string, Placement>();
-  /** Nodes may briefly disagree about this, because the choice of a leader affects only performance. */
-  leaderOrder: ReplicaOrder = 'ring';
   #serving: number;
   #newest: number;
   #later = Promise.withResolvers<void>();
@@ -205,7 +203,7 @@ export class ClusterLayout implements Layout {
 
   /** Like `placementFor`, but each partition's first replica is the preferred leader of its linearizable keys. */
   readonly leadersFor = (ownerClass: OwnerClass): Placement =>
-    this.placementFor(ownerClass).inOrder(this.leaderOrder);
+    this.placementFor(ownerClass).withLeadersFirst();
 
   /** Returns a partition's replicas and their roles. The result is cached until the cluster map changes. */
   readonly ownersOf = (ownerClass: OwnerClass, partition: PartitionId): PartitionOwners => {
@@ -333,7 +331,7 @@ export class ClusterLayout implements Layout {
       const led = buckets.filter(({ conflictPolicy }) => conflictPolicy === 'linearizable');
       for (const bucket of distinctlyPlaced(led)) {
         await pause();
-        this.#placementOf(members, bucket).inOrder(this.leaderOrder);
+        this.#placementOf(members, bucket).withLeadersFirst();
       }
     }
   }

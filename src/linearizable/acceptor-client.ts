@@ -4,7 +4,6 @@ import type { NodeContext } from '../context/node-context.ts';
 import { keyRecoveryAdvice } from '../core/cluster-map/recovery-advice.ts';
 import type { NodeId } from '../core/identity.ts';
 import { SharedWait } from '../core/shared-wait.ts';
-import type { ClusterVersion } from '../membership/cluster-version.ts';
 import type { Peers } from '../membership/peers.ts';
 import { type Span, traceDiskWrite } from '../observe/tracing/span.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
@@ -30,7 +29,6 @@ const heartbeatsMissed = 2.5;
 
 export interface AcceptorClientDependencies extends Pick<NodeContext, 'self' | 'layout'> {
   readonly peers: Peers;
-  readonly version: Pick<ClusterVersion, 'memberHas'>;
   readonly records: OwnRecords;
   /** The replica ID of this node's store. */
   readonly store: number;
@@ -43,7 +41,7 @@ export class AcceptorClient {
     ({ done, response }, error) => done(error === undefined ? response : lost),
   );
   /** The link to each store, while `inBatches` runs. */
-  #batches: Map<number, Pick<PeerLink, 'call'>> | undefined;
+  #batches: Map<number, BatchingLink> | undefined;
 
   constructor(dependencies: AcceptorClientDependencies) {
     this.#deps = dependencies;
@@ -53,11 +51,6 @@ export class AcceptorClient {
   isResponding(node: NodeId): boolean {
     const { peers, heartbeatMs } = this.#deps;
     return peers.isUp(node) && (peers.heartbeatAgoMs(node) ?? 0) < heartbeatsMissed * heartbeatMs;
-  }
-
-  /** Returns true if the node's release accepts batches and handed-back partitions. */
-  hasLanes(node: NodeId): boolean {
-    return this.#deps.version.memberHas(node, 'lanes');
   }
 
   /** Returns the replica ID of a node's current store, or `undefined` if the node is not connected. */
@@ -96,11 +89,11 @@ export class AcceptorClient {
 
   /** Runs the tasks, and combines their writes into as few calls as possible. */
   inBatches(tasks: readonly (() => void)[]): void {
-    const batches = new Map<number, Pick<PeerLink, 'call'>>();
+    const batches = new Map<number, BatchingLink>();
     this.#batches = batches;
     for (const task of tasks) task();
     this.#batches = undefined;
-    for (const link of batches.values()) if (link instanceof BatchingLink) link.flush();
+    for (const link of batches.values()) link.flush();
   }
 
   #linkFor(node: NodeId, { store, query }: AskedAcceptor, mapVersion: number): Pick<PeerLink, 'call'> {
@@ -109,8 +102,7 @@ export class AcceptorClient {
     if (this.#batches === undefined || query.kind === 'show') return peers.link(node);
     let link = this.#batches.get(store);
     if (link === undefined) {
-      const plain = peers.link(node);
-      link = this.hasLanes(node) ? new BatchingLink(plain, mapVersion) : plain;
+      link = new BatchingLink(peers.link(node), mapVersion);
       this.#batches.set(store, link);
     }
     return link;

@@ -109,8 +109,7 @@ export class Succession {
     const [first] = pauses;
     if (first === undefined) return true;
     let isTaken = this.#responds(node);
-    // An earlier release is elected by the next request instead.
-    if (isTaken && this.#parts.client.hasLanes(node)) {
+    if (isTaken) {
       const partitions = pauses.map(({ place, round }) => ({ ...place, round }));
       const timeoutMs = handBackMsMax + 2 * regions.allowanceMs(first.place);
       const call = LeadKey.create({ handBack: { partitions } });
@@ -151,10 +150,9 @@ export class Succession {
     return client.isResponding(node) && !peers.slow.isStalled(node);
   }
 
-  /** Returns the partitions of the replica set that have ever had an election, or none while earlier releases scatter the leaders. */
+  /** Returns the partitions of the replica set that have ever had an election. */
   #setOf(place: KeyPartition): readonly KeyPartition[] {
-    const { owners, promises, layout } = this.#parts;
-    if (layout.leaderOrder !== 'by-set') return [];
+    const { owners, promises } = this.#parts;
     const { ownerClass } = place;
     const replicas = owners.replicasOf(place);
     return promises

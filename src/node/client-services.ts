@@ -108,7 +108,6 @@ export function clientServices(
         revisions,
         wholeExports: parts,
         foundingRecord: () => parts.store.identity.foundingRecord,
-        hasOlderMembers: () => !parts.version.has('clusterId'),
         confirmedTime,
         peerMessageBytesMax: () => linkLimits(config, layout.map).messageBytesMax,
       },

@@ -90,7 +90,7 @@ export async function buildTracking(
   const { graceMs } = config.tombstones;
   const { identity, tombstones: index } = store;
   const closing = new EpochClosing(
-    { layout, identity, hints: store.hints, version: node.version },
+    { layout, identity, hints: store.hints },
     closingOptions ?? { graceMs, longClock },
   );
   const runningMs = (): number => identity.running.now();

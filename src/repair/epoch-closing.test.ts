@@ -1,4 +1,4 @@
-import { expect, test, vi } from 'vitest';
+import { expect, test } from 'vitest';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { nodeId, replicaId } from '../core/identity.ts';
 import { EpochClosing, type EpochClosingDependencies } from './epoch-closing.ts';
@@ -19,13 +19,11 @@ class Ground {
     epochs: { replica: 1, newest: { epoch: 1 } },
     running: { now: () => this.nowMs },
   };
-  readonly version = { has: () => true, want: vi.fn() };
   nowMs = 0;
   readonly closing = new EpochClosing(
     {
       layout: this.layout,
       identity: this.identity,
-      version: this.version,
       hints: { bytes: 0 },
     } as unknown as EpochClosingDependencies,
     { graceMs: 10, longClock: 3 },
@@ -55,12 +53,4 @@ test('compacts old epochs after the exchanges, but not after a new map or a corr
   expect(ground.entriesLeft).toBe(2);
   ground.layout.step = 'copy';
   expect(ground.entriesLeft).toBe(3);
-});
-
-test('a long clock requests the newer storage format', () => {
-  const ground = new Ground();
-  ground.version.has = () => false;
-  ground.compare();
-  expect(ground.entriesLeft).toBe(3);
-  expect(ground.version.want).toHaveBeenCalledWith('closedEpochs');
 });

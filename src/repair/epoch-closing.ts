@@ -1,13 +1,9 @@
-/**
- * Compacts the vector clocks of this node's records by closing old epochs. Compacted records need a newer storage format. A cluster
- * adopts that format only once some clock has grown long, so most clusters can still downgrade.
- */
+/** Compacts the vector clocks of this node's records by closing old epochs. */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { closeEpochs } from '../core/causality/closed-epochs.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import type { NodeId } from '../core/identity.ts';
-import type { ClusterVersion } from '../membership/cluster-version.ts';
 import type { HintStore } from '../storage/stores/hint-store.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import { CompleteHistory, type HistoryRules, type ReportedStore } from './core/complete-history.ts';
@@ -15,14 +11,11 @@ import { CompleteHistory, type HistoryRules, type ReportedStore } from './core/c
 export interface EpochClosingDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'others' | 'step' | 'map' | 'serving' | 'replicasOf'>;
   readonly identity: Pick<IdentityStore, 'epochs' | 'running'>;
-  readonly version: Pick<ClusterVersion, 'has' | 'want'>;
   readonly hints: Pick<HintStore, 'bytes'>;
 }
 
 export interface EpochClosingOptions extends HistoryRules {
-  /**
-   * The number of entries at which a clock counts as long. Compacting shorter clocks isn't worth a new format and an extra write.
-   */
+  /** The number of entries at which a clock counts as long. Compacting shorter clocks isn't worth an extra write. */
   readonly longClock: number;
 }
 
@@ -90,14 +83,11 @@ export class EpochClosing {
   }
 
   #shorten(record: VersionedRecord): VersionedRecord {
-    const { layout, version } = this.#deps;
+    const { layout } = this.#deps;
     if (layout.step !== undefined) return record;
     // The history is normally updated after each exchange. A node without peers runs no exchanges, so update it here.
     if (layout.others.length === 0) this.#advance();
-    const closed = closeEpochs(record, (replica) => this.#history.completeTo(replica));
-    if (closed === record || version.has('closedEpochs')) return closed;
-    version.want('closedEpochs');
-    return record;
+    return closeEpochs(record, (replica) => this.#history.completeTo(replica));
   }
 
   #advance(): void {

@@ -1,4 +1,4 @@
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { clientsOf, startClientPort } from '../../test/support/grpc/client-port.ts';
 import { requestLimits } from '../../test/support/grpc/request-limits.ts';
@@ -143,40 +143,6 @@ test('the pieces of unfinished records count toward admission control until thei
   expect(admission.enter(4_000)).toBe(true);
   admission.leave(4_000);
   expect([await first.send(1, false), admission.bytes, admission.requests]).toEqual([3, 0, 0]);
-});
-
-test('an import that a quota rejects does not raise the storage format', async () => {
-  const version = { has: () => false, enable: vi.fn() };
-  const dependencies = {
-    ...ofNothing,
-    admission: new Admission(ofNothing, { requestsInFlightMax: 100, bytesInFlightMax: 10_000 }),
-    version,
-    storedBytes: { isFull: () => true },
-    mapVersion: () => 1,
-    peerMessageBytesMax: () => 100_000,
-    reportIncident: () => '',
-  } as unknown as Dependencies;
-  const dot = { replica: 1, epoch: 1, counter: 1 };
-  const body = { $case: 'value', value: { data: Buffer.from('tea') } } as const;
-  const record = {
-    key: { group: Buffer.from('ann'), groupKey: Buffer.from('cart') },
-    clock: { entries: [dot] },
-    versions: [{ version: { dot, body, writtenAt: { seconds: 1, nanos: 0 } } }],
-  };
-  const response = await new Promise((send) => {
-    const call = { pause: () => {}, keep: () => {}, send } as unknown as ConstructorParameters<
-      typeof ImportRecords
-    >[1];
-    new ImportRecords(dependencies, call, {} as Options).message(
-      ImportRequest.create({ records: [record] }),
-      100,
-      100,
-    );
-  });
-  expect(version.enable).not.toHaveBeenCalled();
-  expect(response).toMatchObject({
-    failures: [{ status: { code: 8, message: expect.stringContaining('quota') } }],
-  });
 });
 
 test('an export gets the removed members of a once-set from a leader on another node', async () => {

@@ -43,8 +43,6 @@ export interface ExportingNode extends ScanningNode {
   readonly wholeExports: WholeExportDependencies;
   readonly confirmedTime: () => ConfirmedTime;
   readonly foundingRecord: () => FoundingRecord | undefined;
-  /** Whether a member runs a release that can't resume from a token with the cluster's UID. */
-  readonly hasOlderMembers: () => boolean;
 }
 
 export function exportService(
@@ -110,7 +108,6 @@ function exportOf(
     local,
     reportTransactions,
     omitExpired,
-    includeTouches,
     allowIncomplete = false,
   }: ExportRequest,
   named: NamedRange,
@@ -136,8 +133,6 @@ function exportOf(
   };
   let expiredMicros = cutoff();
   const founding = node.foundingRecord();
-  const clusterUid =
-    founding?.requiresUid === false && node.hasOlderMembers() ? undefined : founding?.clusterUid;
   return {
     named,
     strength: isLinearizable ? linearizable : strength,
@@ -174,11 +169,9 @@ function exportOf(
     },
     messageOf: ({ rows: records, progress, ...message }) => {
       expiredMicros = cutoff();
-      if (includeTouches !== true)
-        for (const { versions } of records) for (const one of versions) one.touch = undefined;
       return {
         ...message,
-        resumeToken: boundToken(message.resumeToken, clusterUid),
+        resumeToken: boundToken(message.resumeToken, founding?.clusterUid),
         records,
         progress: progress.fraction,
         hadTransactions,

@@ -5,10 +5,6 @@
 
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import { type ImportOperation, type ImportResult, importTooLarge } from '../coordinator/record-import.ts';
-import type { StoredFeature } from '../core/capabilities.ts';
-import { hasClosed } from '../core/causality/closed-epochs.ts';
-import { isReclaimed } from '../core/causality/record.ts';
-import { growsRecord } from '../core/causality/record-growth.ts';
 import { type Failure, invalid, OperationError, tooLarge } from '../core/failure.ts';
 import { revisionOfContext } from '../core/linearizable/linearizable-record.ts';
 import type { Verb } from '../core/permission.ts';
@@ -65,7 +61,6 @@ interface Message {
 interface CheckedRecord extends Pick<ImportOperation, 'bucket' | 'recordKey' | 'record'> {
   /** The record's position in its message. */
   readonly index: number;
-  readonly isGrouped: boolean;
 }
 
 type Result = PromiseSettledResult<ImportResult | 'kept'>;
@@ -268,9 +263,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     for (const [index, message] of records.entries()) {
       try {
         const checked = this.#check(message, index);
-        const isPlain =
-          checked.bucket.conflictPolicy !== 'linearizable' && this.#missingFeatures(checked).length === 0;
-        (isPlain ? batched : single).push(checked);
+        (checked.bucket.conflictPolicy === 'linearizable' ? single : batched).push(checked);
       } catch (reason) {
         if (reason instanceof UnknownBucketError) unknown.push([index, reason]);
         else ended(index, { status: 'rejected', reason });
@@ -335,7 +328,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     const { bucket, recordKey } = namedKey(message.key, this.#deps.buckets, storedLimits);
     const record = recordOfExport(message);
     if (rights?.isCounted === true) rights.moved(bucketName, recordKey.length + bytesOf(record.versions));
-    return { index, bucket, recordKey, record, isGrouped: (message.key?.group?.length ?? 0) > 0 };
+    return { index, bucket, recordKey, record };
   }
 
   /** Never rejects. A record without a result must be imported alone. */
@@ -356,27 +349,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
       const nowMicros = agreedMicros(this.#deps);
       return await importLinearizable({ bucket, recordKey, record, deadlineMs, node, nowMicros });
     }
-    const operation = this.#operationOf(checked, deadlineMs);
-    const { version } = this.#deps;
-    // A rejected import must not raise the storage format. Nothing is stored in a format that isn't open, so the data would be new.
-    const needsSwitch =
-      (record.state !== undefined && !version.has('dataTypes')) ||
-      (checked.isGrouped && !version.has('groups'));
-    if (needsSwitch && !operation.mayGrow && growsRecord(undefined, record))
-      throw new OperationError({ kind: 'bucket-full', bucket: bucket.name });
-    for (const feature of this.#missingFeatures(checked)) await version.enable(feature, deadlineMs);
-    return await this.#deps.coordinator.import(operation);
-  }
-
-  /** Returns the features that the record needs but that the cluster hasn't enabled yet. */
-  #missingFeatures({ record, isGrouped }: CheckedRecord): readonly StoredFeature[] {
-    // Members on an earlier release can't read CRDTs or compacted vector clocks.
-    const needed: StoredFeature[] =
-      record.state !== undefined || hasClosed(record.clock) ? ['dataTypes'] : [];
-    if (isGrouped) needed.push('groups');
-    if (record.versions.some((version) => version.touch !== undefined || isReclaimed(version)))
-      needed.push('touches');
-    return needed.filter((feature) => !this.#deps.version.has(feature));
+    return await this.#deps.coordinator.import(this.#operationOf(checked, deadlineMs));
   }
 
   #operationOf({ bucket, recordKey, record }: CheckedRecord, deadlineMs: number): ImportOperation {

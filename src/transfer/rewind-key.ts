@@ -17,7 +17,6 @@ import { type Change, PutRequest, PutResponse } from '../gen/kindred/v1/kv.ts';
 import { Value } from '../gen/kindred/v1/types.ts';
 import { encodeMessage } from '../grpc-server/encode-message.ts';
 import { microsOfTimestamp, timestampOf } from '../grpc-server/protobuf-time.ts';
-import { checkFirstWrite } from '../key-value/format-switch.ts';
 import type { ForwardedPut } from '../key-value/forwarded-operation.ts';
 import { tooManyMembers } from '../key-value/linearizable/key-changes.ts';
 import type { NamedKey } from '../key-value/named-key.ts';
@@ -33,7 +32,6 @@ import { agreedMicros } from '../key-value/request-time.ts';
 import { storedLimits } from '../key-value/stored-limits.ts';
 import { checkValue } from '../key-value/stored-value.ts';
 import { changesOf } from '../key-value/update-changes.ts';
-import type { Features } from '../membership/cluster-version.ts';
 import { recordOfExport } from './exported-record.ts';
 import { rewindLinearizable } from './rewind-linearizable.ts';
 import { changesOfState } from './state-changes.ts';
@@ -71,15 +69,9 @@ function asPut(request: RewindRequest): [ClientOperation<'put'>, PutRequest] {
   return [operation, PutRequest.create({ key: request.record?.key, options: request.options })];
 }
 
-/** A dry run must not raise the storage format, or appear in the audit log as a write. */
+/** A dry run must not appear in the audit log as a write. */
 function forRequest({ dryRun }: RewindRequest, node: OperationDependencies): OperationDependencies {
-  if (!dryRun) return node;
-  const version: Features = {
-    has: (feature) => feature === 'dataTypes' || feature === 'groups' || node.version.has(feature),
-    enable: async () => {},
-    tryEnable: async () => {},
-  };
-  return { ...node, version, audit: undefined };
+  return dryRun ? { ...node, audit: undefined } : node;
 }
 
 async function rewind(request: RewindRequest, run: OperationRun<'put'>): Promise<PutResponse> {
@@ -100,10 +92,6 @@ async function rewind(request: RewindRequest, run: OperationRun<'put'>): Promise
     return await rewindLinearizable(request, intent, { key, run, encodeForwarded });
 
   const write = { ...run.write(key, intent, options), handoff: 'strict', encodeForwarded } as const;
-  if (!node.version.has('dataTypes') && intent.changes.length + intent.history.counters.length > 0) {
-    await checkFirstWrite(node, write);
-    await node.version.enable('dataTypes', how.deadlineMs);
-  }
   try {
     const result = await node.coordination.write(write);
     if (result.kind === 'forwarded') return run.forwarded(result);

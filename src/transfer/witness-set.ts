@@ -11,9 +11,8 @@ import type { Env, Timer } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
 import { type AskWitness, AskWitness_Step, type WitnessReport } from '../gen/kindred/peer/v1/peer.ts';
 import type { ExportProof } from '../gen/kindred/v1/export.ts';
-import type { Features } from '../membership/cluster-version.ts';
 import type { Peers } from '../membership/peers.ts';
-import { isUnsupported, request } from '../peer-link/peer-request.ts';
+import { request } from '../peer-link/peer-request.ts';
 import type { NamedRange } from '../scan/api/named-range.ts';
 import type { ScanWitnesses } from '../scan/partition-scan.ts';
 import { EngineError } from '../storage/engine.ts';
@@ -23,7 +22,6 @@ export interface WitnessSetDependencies {
   readonly env: Pick<Env, 'random' | 'timers'>;
   readonly layout: Pick<ClusterLayout, 'self' | 'members'>;
   readonly peers: Pick<Peers, 'isUp' | 'link'>;
-  readonly version: Features;
   readonly witness: Pick<Witness, 'answer' | 'voters'>;
 }
 
@@ -78,9 +76,6 @@ export class WitnessSet implements ScanWitnesses {
       }
     };
     await Promise.all([...this.#nodes.values()].map(drain));
-    // A node that was down at the mark may have come back and served a read since then.
-    if (!this.#deps.version.has('currentWriteRules'))
-      this.fail('a node may run release 0.4.0 or earlier', false);
     return locked;
   }
 
@@ -149,10 +144,7 @@ export class WitnessSet implements ScanWitnesses {
     }
     if (!peers.isUp(node)) return 'is down';
     const outcome = await request(peers.link(node), 'askWitness', call, { timeoutMs });
-    if (outcome.kind === 'reply') return usable(outcome.value);
-    // Such a node ignores pauses, and it may serve a read that it should relay to the leader.
-    if (isUnsupported(outcome)) this.fail(`node ${node} runs release 0.4.0 or earlier`, false);
-    return 'did not respond';
+    return outcome.kind === 'reply' ? usable(outcome.value) : 'did not respond';
   }
 }
 

@@ -98,37 +98,19 @@ test('names a machine instead of its shards only if all of them are listed', () 
   expect(shortNames(membersOf([2, 2, 1]), ['m0-0', 'm0-1', 'm1-1', 'm2'])).toEqual(['m0', 'm1-1', 'm2']);
 });
 
-test.for([[[32, 32, 32]], [new Array(7).fill(32)], [new Array(10).fill(32)], [[12, 1, 3, 2, 16]]] as const)(
-  'with %j shards, each leads about a third of its partitions, and no replica moves',
-  ([counts]) => {
-    const plain = placed(membersOf(counts), 4096);
-    const evened = plain.inOrder('by-partition');
-    const sets = (placement: Placement): string[] => tableOf(placement).map((row) => row.toSorted().join());
-    expect(sets(evened)).toEqual(sets(plain));
-    const leaders = Map.groupBy(tableOf(evened), ([first]) => first);
-    const surplus = plain.memberIds.map(
-      (id) => (leaders.get(id)?.length ?? 0) - plain.ownedPartitions(id).length / 3,
-    );
-    expect(Math.max(...surplus.map(Math.abs))).toBeLessThanOrEqual(2);
-  },
-);
-
-test.for(['by-partition', 'by-set'] as const)(
-  '%s leaders stay in the leader region, and all nodes choose the same ones',
-  (order) => {
-    const members = membersOf([4, 4, 4, 4]).map((member) => ({
-      ...member,
-      region: member.id < 'm2' ? 'eu' : 'us',
-    }));
-    const wanted = { replication: 4, copies: { eu: 2, us: 2 }, leaderRegion: 'us' };
-    const [table, again] = [members, members.toReversed()].map((listed) => {
-      const layout = { version: 1, members: listed, replication: 3, partitions: 64 };
-      return tableOf(new Placement(layout, wanted, hash).inOrder(order));
-    });
-    expect(again).toEqual(table);
-    expect(new Set(table?.map(([first = '']) => machineName(first)))).toEqual(new Set(['m2', 'm3']));
-  },
-);
+test('leaders stay in the leader region, and all nodes choose the same ones', () => {
+  const members = membersOf([4, 4, 4, 4]).map((member) => ({
+    ...member,
+    region: member.id < 'm2' ? 'eu' : 'us',
+  }));
+  const wanted = { replication: 4, copies: { eu: 2, us: 2 }, leaderRegion: 'us' };
+  const [table, again] = [members, members.toReversed()].map((listed) => {
+    const layout = { version: 1, members: listed, replication: 3, partitions: 64 };
+    return tableOf(new Placement(layout, wanted, hash).withLeadersFirst());
+  });
+  expect(again).toEqual(table);
+  expect(new Set(table?.map(([first = '']) => machineName(first)))).toEqual(new Set(['m2', 'm3']));
+});
 
 test.for([
   [4, 1],
@@ -143,7 +125,7 @@ test.for([
   'on %i machines with %i shards, each replica set has one order, and no machine leads much more than its share',
   ([machines, shards]) => {
     const plain = placed(membersOf(new Array(machines).fill(shards)), 4096);
-    const table = tableOf(plain.inOrder('by-set'));
+    const table = tableOf(plain.withLeadersFirst());
     const sets = table.map((row) => row.toSorted().join());
     expect(sets).toEqual(tableOf(plain).map((row) => row.toSorted().join()));
     expect(new Set(table.map(String)).size).toBe(new Set(sets).size);

@@ -16,7 +16,6 @@ import {
   isLinearizableRecord,
 } from '../../core/linearizable/linearizable-record-codec.ts';
 import { crc32 } from '../../env/crc32.ts';
-import type { ClusterVersion } from '../../membership/cluster-version.ts';
 import type { Peers } from '../../membership/peers.ts';
 import type { PlacedRecords } from '../../replica/placed-records.ts';
 import type { PlacedKey, Replica } from '../../replica/replica.ts';
@@ -30,8 +29,6 @@ export interface ExpiredValuesDependencies
   readonly peers: Pick<Peers, 'isUp'>;
   readonly tombstones: Pick<TombstonePolicy, 'hasLivedOut' | 'ageMs'>;
   readonly coordinator: Pick<Coordination, 'read'>;
-  /** Earlier releases would never converge on a version that has lost its value. */
-  readonly version: Pick<ClusterVersion, 'has' | 'want'>;
   /** Reads a linearizable key through its leader, which deletes an expired value. Also resolves if the key is unavailable. */
   readonly askLeader: (place: PlacedKey, deadlineMs: number) => Promise<unknown>;
   readonly onError: (error: unknown) => void;
@@ -48,7 +45,7 @@ export class ExpiredValues {
 
   /** Resolves with false if the entry may need another visit. Rejects with EngineError. */
   async visit(entry: ExpiryEntry, isRetry: boolean): Promise<boolean> {
-    const { self, layout, records, replica, peers, tombstones, version, askLeader } = this.#deps;
+    const { self, layout, records, replica, peers, tombstones, askLeader } = this.#deps;
     if (layout.bucketOf(entry.recordKey) === undefined) return await this.#dismiss(entry);
     const place = records.place(entry.recordKey);
     let held = replica.pending.newest(place, true);
@@ -69,10 +66,6 @@ export class ExpiredValues {
     const reclaimed = reclaimedRecord(decodeRecord(bytes));
     if (reclaimed === undefined) return await this.#dismiss(entry);
     if (!tombstones.hasLivedOut(place, bytes)) return false;
-    if (!version.has('touches')) {
-      version.want('touches');
-      return false;
-    }
     if (reclaimed.state !== undefined) {
       if (!(await this.#isUpToDate(place, reclaimed.clock))) return false;
       held = replica.pending.newest(place, true);

@@ -1,7 +1,7 @@
 /**
  * Keeps the request IDs of different identities apart. A receipt has no field for the identity, so the low bits of its attempt ID are a
  * tag, which is a hash of the identity and the request ID. The status record and the receipt's ID don't depend on the identity, so
- * every release finds the receipt of a retry.
+ * a retry finds its receipt whichever identity sends it.
  */
 
 import { equalBytes } from '../../core/bytes.ts';
@@ -12,8 +12,6 @@ import { expiriesOf, type Receipt, type Status } from './status-record.ts';
 export interface TaggedRequest extends RequestFingerprint {
   /** A hash of the identity and the request ID. It is undefined for an anonymous caller, which shares its IDs with all callers. */
   readonly identityHash?: number | undefined;
-  /** True while a member runs release 0.4.0. It finds only the first receipt with an ID, so no identity may add a second one. */
-  readonly isIdShared?: boolean;
   /** See `Commit.expiries`. */
   readonly expiries?: number | undefined;
 }
@@ -28,16 +26,14 @@ export function attemptIdOf({ identityHash }: TaggedRequest, random: number): nu
 
 /**
  * Returns the request's receipt, or else the receipt of another transaction for which the caller has used the same ID. A receipt with
- * the same body matches for any caller, because a retry can come from another identity, and release 0.4.0 writes no tags.
+ * the same body matches for any caller, because a retry can come from another identity, and a stored receipt may have no tag.
  */
 export function earlierReceipt(status: Status, request: TaggedRequest): Receipt | undefined {
-  const { id, identityHash, isIdShared } = request;
+  const { id, identityHash } = request;
   const sameId = status.receipts.filter((receipt) => equalBytes(receipt.id, id));
   return (
     sameId.find((receipt) => isRetryOf(receipt, status, request)) ??
-    sameId.find(
-      ({ attemptId }) => isIdShared || identityHash === undefined || attemptId % tags === identityHash % tags,
-    )
+    sameId.find(({ attemptId }) => identityHash === undefined || attemptId % tags === identityHash % tags)
   );
 }
 

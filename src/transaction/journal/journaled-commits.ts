@@ -33,7 +33,7 @@ import type { UsedKey } from './entry-writer.ts';
 export interface JournaledCommitsDependencies
   extends EntryQueueDependencies,
     Pick<NodeContext & Membership, 'config' | 'metrics' | 'disks'>,
-    Pick<ClusterState, 'clock' | 'version'>,
+    Pick<ClusterState, 'clock'>,
     Pick<ReplicaParts, 'prefetcher'>,
     Pick<LinearizableParts, 'leaders' | 'owners' | 'keyCoordinator'> {
   readonly steps: Pick<KeySteps, 'status'>;
@@ -68,14 +68,12 @@ export class JournaledCommits {
     transaction: Transaction,
     onProposed: OnProposed,
   ): Promise<Exclude<JournalResult, 'overloaded'>> | undefined {
-    const { owners, leaders, version } = this.#deps;
+    const { owners, leaders } = this.#deps;
     const { mark, requestBytes } = transaction;
     if (mark === undefined || mark.isRetry || requestBytes > journaledBytesMax) return undefined;
     // A receipt could be collected with its key's tombstone while a retry still needs it.
     if (this.#deps.config.tombstones.graceMs < retryWindowMs) return undefined;
-    version.want('touches');
-    // An earlier release would ignore both entries and receipts.
-    if (!version.has('touches') || !owners.areNamed) return undefined;
+    if (!owners.areNamed) return undefined;
     const keys = this.#placesOf(transaction);
     const groups = owners.groupsOf(keys[0] as AskedKey);
     if (!storesEntries(groups)) return undefined;
