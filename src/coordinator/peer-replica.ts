@@ -3,7 +3,6 @@
 import type { ReplicaFailureReason } from '../core/failure.ts';
 import { type NodeId, nodeId, replicaId } from '../core/identity.ts';
 import { withState } from '../core/partition-state.ts';
-import { isDiskFull } from '../core/released-messages.ts';
 import { nameOfDigest } from '../env/xxhash.ts';
 import {
   Origin,
@@ -226,7 +225,7 @@ function reasonOf(error: ReplicaError): ReplicaFailureReason {
       // The peer rejected the call before doing any work.
       return 'overloaded';
     case ReplicaError_Kind.KIND_STORAGE_FAILED:
-      return isDiskFull(error) ? 'disk-full' : 'storage-failed';
+      return error.diskFull === true ? 'disk-full' : 'storage-failed';
     case ReplicaError_Kind.KIND_RECORD_DAMAGED:
       return 'record-corrupt';
     case ReplicaError_Kind.KIND_OUTDATED:

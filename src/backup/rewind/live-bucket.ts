@@ -1,12 +1,6 @@
 /** Checks that the live cluster can be rewound, before anything is written. */
 
-import { lacksCapability } from '../../core/capabilities.ts';
-import {
-  type Bucket,
-  BucketServiceDefinition,
-  ConflictPolicy,
-  conflictPolicyToJSON,
-} from '../../gen/kindred/v1/bucket.ts';
+import { type Bucket, BucketServiceDefinition, conflictPolicyToJSON } from '../../gen/kindred/v1/bucket.ts';
 import { type Topology, TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import type { ClusterClient } from '../../toolkit/client/client.ts';
 import { CallFailure } from '../../toolkit/client/failure.ts';
@@ -35,24 +29,5 @@ export async function liveBucket(
       `bucket ${name} has the conflict policy ${policy}, but had ${savedPolicy} in the backup. To restore it under another name: ${restoreCommand} --into NAME`,
     );
   const { topology } = await client.query(TopologyServiceDefinition, 'getTopology', { includeTokens: false });
-  const { nodes, clusterId } = topology as Topology;
-  requireReleases(bucket, nodes);
-  return { bucket, membersMax: response.maxMembers, cluster: clusterId };
-}
-
-/**
- * Release 0.4.0 ignores `keeps_later` and `never` in a put. It would overwrite racing writes, and let permanent values expire. Later
- * releases reject such a put themselves if a member's release is in doubt.
- */
-function requireReleases(
-  { name, conflictPolicy, defaultTtl }: Pick<Bucket, 'name' | 'conflictPolicy' | 'defaultTtl'>,
-  nodes: readonly { readonly id: string; readonly version: string }[],
-): void {
-  const isLastWriteWins = conflictPolicy === ConflictPolicy.CONFLICT_POLICY_LAST_WRITE_WINS;
-  const older = nodes.filter(({ version }) => lacksCapability(version, 'currentWriteRules'));
-  if (older.length === 0 || (!isLastWriteWins && defaultTtl === undefined)) return;
-  const list = older.map(({ id, version }) => `${id} (${version})`).join(', ');
-  throw new UsageError(
-    `bucket ${name} ${isLastWriteWins ? 'is last-write-wins' : 'has a default TTL'}, so a rewind requires release 0.5.0 or later on every node. Upgrade ${list}`,
-  );
+  return { bucket, membersMax: response.maxMembers, cluster: (topology as Topology).clusterId };
 }

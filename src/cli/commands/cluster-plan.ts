@@ -101,7 +101,7 @@ async function founderNotes(
   const health = await client
     .query(DiagnosticServiceDefinition, 'getClusterHealth', { nodeIds: [] })
     .catch(asFailure);
-  // The plan is valid without these notes. An earlier release lacks the call, and the caller may lack the permission.
+  // The plan is valid without these notes, and the caller may lack the permission for this call.
   if (health instanceof CallFailure) return [];
   const leaving = [...remove, ...replace.map(({ oldId }) => oldId)];
   return warningsIn(health.members)

@@ -1,12 +1,6 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { machinesNamed } from '../../core/layout/machines.ts';
-import { hasPhrase } from '../../core/released-messages.ts';
-import {
-  type ApplyChangeResponse,
-  ChangeStep,
-  ClusterServiceDefinition,
-} from '../../gen/kindred/v1/cluster.ts';
+import { ChangeStep, ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import { livenessOfMembers } from '../../toolkit/client/cluster-nodes.ts';
 import { asFailure, CallFailure } from '../../toolkit/client/failure.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../../toolkit/client/request-options.ts';
@@ -28,9 +22,6 @@ interface RecoverFlags extends ConnectionFlags {
   readonly lostRegion: readonly string[];
   readonly confirm: string;
 }
-
-const applyAttemptsMax = 20;
-const applyRetryMs = 500;
 
 export function addClusterCommand(program: Command, context: CommandContext): void {
   const cluster = program
@@ -88,7 +79,9 @@ export function addClusterCommand(program: Command, context: CommandContext): vo
 
 async function applyChange(run: CommandRun<WatchFlags>, planId: string): Promise<number> {
   run.whenUnknown = unknownAdvice(run);
-  const { mapNumber, isComplete } = await applyPlan(run, planId);
+  const { mapNumber, isComplete } = await run.client.mutate(ClusterServiceDefinition, 'applyChange', {
+    planId,
+  });
   if (isComplete) {
     run.print({ mapNumber }, `map version ${mapNumber}: the change is done\n`);
     return CLIENT_EXIT.ok;
@@ -96,27 +89,6 @@ async function applyChange(run: CommandRun<WatchFlags>, planId: string): Promise
   if (run.flags.watch === true) return await watchToEnd(run, mapNumber);
   tellMap(run, mapNumber, 'started the change');
   return CLIENT_EXIT.ok;
-}
-
-/** Each connection to a machine can reach a different shard. In release 0.5.0, only gossip brings a new plan to that shard. */
-async function applyPlan({ client }: CommandRun, planId: string): Promise<ApplyChangeResponse> {
-  for (let attempt = 1; ; attempt++) {
-    try {
-      return await client.mutate(ClusterServiceDefinition, 'applyChange', { planId });
-    } catch (error) {
-      const isUnknownPlan =
-        error instanceof CallFailure &&
-        error.outcome === 'not-applied' &&
-        hasPhrase(error.message, 'unknown-plan');
-      if (!isUnknownPlan || attempt === applyAttemptsMax) throw error;
-      if (
-        attempt === 1 &&
-        !(await askClusterStatus(client)).members.some(({ machine }) => machine !== undefined)
-      )
-        throw error;
-    }
-    await sleep(applyRetryMs);
-  }
 }
 
 async function showStatus(run: CommandRun<WatchFlags>): Promise<number> {

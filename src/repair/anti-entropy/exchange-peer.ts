@@ -9,7 +9,6 @@ import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import type { TreeLevel } from '../../core/merkle-tree.ts';
 import { isReliable } from '../../core/partition-state.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
-import { isDiskFull } from '../../core/released-messages.ts';
 import type { StoreProcess } from '../../core/store-process.ts';
 import { sleep } from '../../env/async.ts';
 import {
@@ -275,7 +274,7 @@ function corruptOrFailure(outcome: ErrorReply | ExchangeFailure): Corrupt | Exch
 function failureOf(outcome: ErrorReply | ExchangeFailure): ExchangeFailure {
   if (outcome.kind === 'failed') return outcome;
   const { kind, message } = outcome.error;
-  if (kind === ReplicaError_Kind.KIND_STORAGE_FAILED && isDiskFull(outcome.error))
+  if (kind === ReplicaError_Kind.KIND_STORAGE_FAILED && outcome.error.diskFull === true)
     return { kind: 'failed', why: 'no-space', message: 'its disk is almost full' };
   if (kind === ReplicaError_Kind.KIND_STORAGE_FAILED) return { kind: 'failed', why: 'disk', message };
   if (kind === ReplicaError_Kind.KIND_WRONG_LAYOUT) return { kind: 'failed', why: 'other-map', message };

@@ -11,10 +11,12 @@ import { CallFailure } from './failure.ts';
 type Ask = (node: Node) => Promise<never>;
 
 interface Situation {
-  readonly version?: string;
   /** The error of GetPlacement for the default bucket. */
   readonly code?: string;
   readonly buckets?: readonly string[];
+  /** Whether the endpoint forwards calls to n2. */
+  readonly forwards?: boolean;
+  /** Whether the endpoint has never learned the identity of n2. */
   readonly isCutOff?: boolean;
   readonly endpoints?: readonly string[];
   readonly ids?: readonly string[];
@@ -22,15 +24,8 @@ interface Situation {
 
 /** The endpoint is n1. The address of n2 leads to a node with the same names, in another installation. */
 function clientOf(situation: Situation): ClusterClient {
-  const {
-    version = '0.5.0',
-    code,
-    buckets = [],
-    isCutOff,
-    endpoints = ['n1:7400'],
-    ids = ['n1', 'n2'],
-  } = situation;
-  const nodes = ids.map((id) => ({ id, address: `${id}:7400`, version }));
+  const { code, buckets = [], forwards, isCutOff, endpoints = ['n1:7400'], ids = ['n1', 'n2'] } = situation;
+  const nodes = ids.map((id) => ({ id, address: `${id}:7400` }));
   const fail = (code: string, reason = ''): never => {
     throw new CallFailure({ message: code, code, reason, outcome: 'not-a-write' });
   };
@@ -54,7 +49,7 @@ function clientOf(situation: Situation): ClusterClient {
     read: (ask: Ask) => ask(at('n1:7400')),
     at: (endpoint: string, _: boolean, ask: Ask) => ask(at(endpoint)),
     through: async (endpoint: string, _: string, ask: Ask) =>
-      isCutOff ? fail('UNAVAILABLE', 'REPLICA_FAILURE') : await ask(at(endpoint)),
+      forwards ? await ask(at(endpoint)) : fail('UNAVAILABLE', 'REPLICA_FAILURE'),
   });
 }
 
@@ -63,10 +58,8 @@ test.for<['act' | 'inspect', Situation, string]>([
   ['act', { code: 'PERMISSION_DENIED', buckets: ['carts'] }, 'another node called n2'],
   ['inspect', { code: 'NOT_FOUND', buckets: ['carts'] }, 'another node called n2'],
   ['act', { code: 'PERMISSION_DENIED' }, 'cannot confirm'],
-  ['act', { code: 'UNIMPLEMENTED' }, 'cannot confirm'],
-  ['act', { code: 'UNIMPLEMENTED', version: '0.1.0' }, 'ran at n2:7400'],
-  ['act', { code: 'PERMISSION_DENIED', version: '0.6.0' }, 'ran at n1:7400'],
-  ['act', { isCutOff: true, version: '0.6.0' }, 'with --endpoint n2:7400 --node n2'],
+  ['act', { code: 'PERMISSION_DENIED', forwards: true }, 'ran at n1:7400'],
+  ['act', { isCutOff: true }, 'with --endpoint n2:7400 --node n2'],
   ['act', { isCutOff: true, endpoints: ['n1:7400', 'n2:7400'] }, 'ran at n2:7400'],
   ['inspect', { isCutOff: true }, 'ran at n2:7400'],
 ])('a command that would %s, with %j: %s', async ([purpose, situation, expected]) => {

@@ -2,7 +2,6 @@
 
 import type { Command } from 'commander';
 import { memberIdentity } from '../../admin/core/discovery.ts';
-import { lacksCapability } from '../../core/capabilities.ts';
 import { nodeId } from '../../core/identity.ts';
 import { Semaphore } from '../../env/async.ts';
 import { BucketServiceDefinition } from '../../gen/kindred/v1/bucket.ts';
@@ -18,7 +17,7 @@ import { enumText } from '../output/enum-text.ts';
 import { UsageError } from '../output/terminal.ts';
 import type { ClusterClient, Node } from './client.ts';
 import { asFailure, CallFailure } from './failure.ts';
-import { type ClusterNode, reachNode, routedNodes, verifier } from './node-route.ts';
+import { type ClusterNode, reachNode, verifier } from './node-route.ts';
 
 export type NodeResponse<Response> =
   | { readonly kind: 'answer'; readonly node: ClusterNode; readonly response: Response }
@@ -83,29 +82,20 @@ async function verifiedNodes(
 ): Promise<readonly ClusterNode[]> {
   const { endpoint, topology } = await reportedTopology(client);
   const { clusterId } = topology;
-  const identities = await memberIdentities(client, topology);
-  return routedNodes(topology, endpoint).map((node) => {
-    const identity = identities?.get(node.id);
-    // The user vouches for the endpoints, and a release without identities offers nothing but names.
-    const mustReject =
-      purpose === 'act' &&
-      identities !== undefined &&
-      identity === undefined &&
-      !client.endpoints.includes(node.address);
-    const verify = verifier({ id: node.id, clusterId }, identity ?? (mustReject ? 'reject' : 'names-only'));
-    return { ...node, verify };
+  const identities = await memberIdentities(client, clusterId);
+  return topology.nodes.map(({ id, address }) => {
+    // The user vouches for the endpoints.
+    const unknown = purpose === 'act' && !client.endpoints.includes(address) ? 'reject' : 'names-only';
+    return { id, address, via: endpoint, verify: verifier({ id, clusterId }, identities.get(id) ?? unknown) };
   });
 }
 
-/** Returns the identities that an endpoint knows, or undefined if its release has none. */
+/** Returns the identities that an endpoint knows. */
 async function memberIdentities(
   client: ClusterClient,
-  { clusterId, nodes }: Topology,
-): Promise<ReadonlyMap<string, number | undefined> | undefined> {
-  const members = await placedMembers(client);
-  if (members === undefined)
-    return nodes.some(({ version }) => lacksCapability(version, 'memberIdentities')) ? undefined : new Map();
-  if (members.every(({ identity }) => identity === undefined)) return undefined;
+  clusterId: string,
+): Promise<ReadonlyMap<string, number | undefined>> {
+  const members = (await placedMembers(client)) ?? [];
   // Loaded on demand, because most commands don't need it.
   const { hash64 } = await import('../../env/xxhash.ts');
   // The endpoint reports a placeholder for a member that it has no connection to.
@@ -126,7 +116,7 @@ async function placedMembers(client: ClusterClient): Promise<readonly PlacementN
       })
     ).nodes;
   const unavailable = (error: unknown): undefined => {
-    if (!['PERMISSION_DENIED', 'NOT_FOUND', 'UNIMPLEMENTED'].includes(asFailure(error).code)) throw error;
+    if (!['PERMISSION_DENIED', 'NOT_FOUND'].includes(asFailure(error).code)) throw error;
   };
   const members = await membersOf('default').catch(unavailable);
   if (members !== undefined) return members;

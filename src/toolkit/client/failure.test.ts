@@ -20,6 +20,7 @@ test('a definite failure reports that nothing was written, the cause, and advice
     safeToRetry: true,
     required: 2,
     alive: 1,
+    remedy: 'use-weaker-level',
   });
   const result = await run(['put', 'k', 'v']);
   expect(result.code).toBe(1);
@@ -168,23 +169,16 @@ test('a node without the method is reported as an earlier release', async () => 
 
 test.each<[string, Code, string, Partial<ErrorDetail>, RegExp | undefined]>([
   ['TYPE_MISMATCH', Code.FAILED_PRECONDITION, '', {}, /first: kindred delete k --bucket b$/],
-  [
-    'CONFLICT',
-    Code.FAILED_PRECONDITION,
-    'written to since the context was read',
-    {},
-    /^read the current value/,
-  ],
-  ['NOT_ENOUGH_REPLICAS', Code.UNAVAILABLE, 'accept a weaker level', { alive: 0 }, /and start them$/],
+  ['CONFLICT', Code.FAILED_PRECONDITION, '', { remedy: 'read-again' }, /^read the current value/],
   [
     'NOT_ENOUGH_REPLICAS',
     Code.UNAVAILABLE,
-    'use a weaker level',
-    { required: 4, alive: 3 },
+    '',
+    { remedy: 'use-weaker-level' },
     /--level local-quorum if the bucket spans regions.*otherwise --level one/,
   ],
-  ['NOT_ENOUGH_REPLICAS', Code.UNAVAILABLE, 'needs a majority', { alive: 1 }, /and start them$/],
-  ['NOT_ENOUGH_REPLICAS', Code.UNAVAILABLE, 'a quorum in every region', { region: 'us' }, /and start them$/],
+  ['NOT_ENOUGH_REPLICAS', Code.UNAVAILABLE, '', { remedy: 'wait' }, /and start them$/],
+  ['NOT_ENOUGH_REPLICAS', Code.UNAVAILABLE, '', { region: 'us', remedy: 'wait' }, /and start them$/],
   ['CONTEXT_NOT_REACHED', Code.UNAVAILABLE, '', {}, /^check which nodes are down/],
   ['NOT_READY', Code.FAILED_PRECONDITION, '', {}, /up and upgraded/],
   [
@@ -203,8 +197,14 @@ test.each<[string, Code, string, Partial<ErrorDetail>, RegExp | undefined]>([
   ],
   ['OPERATION_RUNNING', Code.FAILED_PRECONDITION, '', {}, undefined],
   ['INVALID_REQUEST', Code.INVALID_ARGUMENT, '', { field: 'range.bucket' }, /^correct --bucket$/],
-  ['NODE_OVERLOADED', Code.RESOURCE_EXHAUSTED, 'or use another node', {}, /later, or use another node$/],
-  ['NODE_OVERLOADED', Code.RESOURCE_EXHAUSTED, 'or allow a longer deadline', {}, /^try again later$/],
+  [
+    'NODE_OVERLOADED',
+    Code.RESOURCE_EXHAUSTED,
+    '',
+    { remedy: 'use-other-node' },
+    /later, or use another node$/,
+  ],
+  ['NODE_OVERLOADED', Code.RESOURCE_EXHAUSTED, '', { remedy: 'wait' }, /^try again later$/],
   ['NODE_DRAINING', Code.UNAVAILABLE, '', {}, /^use another node/],
   ['NODE_DRAINING', Code.UNAVAILABLE, 'Start n2, n3', { remedy: 'wait' }, undefined],
   ['OPERATION_UNKNOWN', Code.NOT_FOUND, '', {}, undefined],
@@ -215,8 +215,8 @@ test.each<[string, Code, string, Partial<ErrorDetail>, RegExp | undefined]>([
   [
     'INVALID_REQUEST',
     Code.INVALID_ARGUMENT,
-    'is for buckets with conflict_policy linearizable',
-    { field: 'condition' },
+    '',
+    { field: 'condition', remedy: 'use-linearizable-bucket' },
     /kindred bucket create NAME --set conflict_policy=linearizable/,
   ],
   [

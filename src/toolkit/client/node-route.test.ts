@@ -3,24 +3,9 @@ import { partial } from '../../../test/support/fakes/partial.ts';
 import { Topology } from '../../gen/kindred/v1/topology.ts';
 import type { ClusterClient, Node } from './client.ts';
 import { CallFailure } from './failure.ts';
-import { type ClusterNode, reachNode, routedNodes, verifier } from './node-route.ts';
+import { reachNode, verifier } from './node-route.ts';
 
 type Ask = (node: Node) => Promise<never>;
-
-function routesOf(version: string): ClusterNode[] {
-  const nodes = [
-    { id: 'a-0', address: 'a:7401', version: '0.6.0' },
-    { id: 'a-1', address: 'a:7402', version: '0.6.0' },
-    { id: 'pod-0', address: 'pod-0:7400', version },
-    { id: 'pod-1', address: 'pod-1:7400', version },
-  ];
-  return routedNodes(Topology.create({ nodes }), 'a:7400');
-}
-
-test('all members are reached through the endpoint, unless one would ignore that request', () => {
-  expect(routesOf('0.6.0').map(({ via }) => via)).toEqual(['a:7400', 'a:7400', 'a:7400', 'a:7400']);
-  expect(routesOf('0.5.0').flatMap(({ via }) => via ?? [])).toEqual([]);
-});
 
 /** Returns a client whose routes fail with these reasons. */
 function failingClient(reasons: { readonly through?: string; readonly at?: string }): ClusterClient {
@@ -44,15 +29,14 @@ function failingClient(reasons: { readonly through?: string; readonly at?: strin
 }
 
 test.for([
-  ['0.6.0', { at: 'CONNECTION' }, 'through'],
-  ['0.6.0', { through: 'REPLICA_FAILURE' }, 'at'],
-  ['0.6.0', { through: 'REPLICA_FAILURE', at: 'CONNECTION' }, 'through failed'],
-  ['0.6.0', { through: 'OPERATION_RUNNING' }, 'through failed'],
-  ['0.5.0', { at: 'CONNECTION' }, expect.stringContaining("each shard's own port, here a:7401")],
-] as const)('with release %s and the failures %j, a shard gives %j', async ([version, reasons, result]) => {
+  [{ at: 'CONNECTION' }, 'through'],
+  [{ through: 'REPLICA_FAILURE' }, 'at'],
+  [{ through: 'REPLICA_FAILURE', at: 'CONNECTION' }, 'through failed'],
+  [{ through: 'OPERATION_RUNNING' }, 'through failed'],
+] as const)('with the failures %j, a member gives %j', async ([reasons, result]) => {
   const reached = reachNode(
     failingClient(reasons),
-    routesOf(version)[0] as ClusterNode,
+    { id: 'a-0', address: 'a:7401', via: 'a:7400' },
     async (node) => node.endpoint,
   );
   expect(await reached.catch((error: Error) => error.message)).toEqual(result);
@@ -61,18 +45,22 @@ test.for([
 test.for([
   ['the same store', 7, ['shop', 'n1', 7], 'done'],
   ['a node whose identity the cluster has not learned', 'names-only', ['shop', 'n1', 8], 'done'],
-  ['a release without identities', 7, ['shop', 'n1', undefined], 'done'],
   ['another node', 7, ['shop', 'n2', 8], 'leads to n2, not to n1'],
-  ['another node without an identity', 'names-only', ['shop', 'n2', undefined], 'leads to n2, not to n1'],
+  ['another node with an unknown identity', 'names-only', ['shop', 'n2', 8], 'leads to n2, not to n1'],
   ['another cluster', 7, ['staging', 'n1', 8], 'leads to a node of the cluster "staging"'],
   ['a cluster with the same names', 7, ['shop', 'n1', 8], 'leads to another node called n1'],
 ] as const)('an address that leads to %s', async ([, wanted, [clusterId, self, identity], result]) => {
   const nodes = ['n1', 'n2'].map((id) => ({ id, stateReason: id === self ? '' : 'it responds' }));
   const call = async () => ({ identity, topology: Topology.create({ clusterId, nodes }) });
   const client = partial<ClusterClient>({
+    through: failingClient({ through: 'CONNECTION' }).through,
     at: (endpoint: string, _: boolean, ask: Ask) => ask({ endpoint, call: call as Node['call'] }),
   });
   const verify = verifier({ id: 'n1', clusterId: 'shop' }, wanted);
-  const reached = reachNode(client, { id: 'n1', address: 'n1:7400', verify }, async () => 'done');
+  const reached = reachNode(
+    client,
+    { id: 'n1', address: 'n1:7400', via: 'n2:7400', verify },
+    async () => 'done',
+  );
   expect(await reached.catch((error: Error) => error.message)).toContain(result);
 });

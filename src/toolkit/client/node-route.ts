@@ -3,7 +3,6 @@
  * same name in another cluster, as a loopback address does when the endpoint is a tunnel.
  */
 
-import { lacksCapability } from '../../core/capabilities.ts';
 import {
   ProbeServiceDefinition,
   type Topology,
@@ -16,10 +15,8 @@ export interface ClusterNode {
   readonly id: string;
   /** The client address. */
   readonly address: string;
-  /** Set if the node may be a shard, whose own port a firewall may block. */
-  readonly mayBeShard?: boolean;
   /** An endpoint that forwards calls to the node. It is tried first, because this host may have no route to `address`. */
-  readonly via?: string | undefined;
+  readonly via: string;
   /** Throws CallFailure unless the process at `address` is this node. */
   readonly verify?: (direct: Node) => Promise<void>;
 }
@@ -32,44 +29,22 @@ function isForwardingFailure({ code, reason }: CallFailure): boolean {
   return forwardingReasons.includes(reason) || (code === 'DEADLINE_EXCEEDED' && reason === '');
 }
 
-/** An earlier release would ignore the request to forward a call, and run it itself. An endpoint may lead to any member. */
-function canForward({ nodes }: Pick<Topology, 'nodes'>): boolean {
-  return nodes.every(({ version }) => !lacksCapability(version, 'forwardedAdminCalls'));
-}
-
-/** Returns the nodes of the topology that `endpoint` reported. */
-export function routedNodes({ nodes }: Pick<Topology, 'nodes'>, endpoint: string): ClusterNode[] {
-  const forwarder = canForward({ nodes }) ? endpoint : undefined;
-  const placeOf = ({ id, address }: ClusterNode): string =>
-    `${id.replace(/-\d+$/, '')} ${address.replace(/\d+$/, '')}`;
-  const places = Map.groupBy(nodes, placeOf);
-  return nodes.map(({ id, address }) => {
-    const mayBeShard = (places.get(placeOf({ id, address }))?.length ?? 0) > 1;
-    return { id, address, mayBeShard, via: forwarder };
-  });
-}
-
 /** Runs `ask` against the node. It runs a second time if `via` can't reach the node. Throws CallFailure. */
 export async function reachNode<Response>(
   client: ClusterClient,
-  { id, address, mayBeShard, via, verify }: ClusterNode,
+  { id, address, via, verify }: ClusterNode,
   ask: (node: Node) => Promise<Response>,
 ): Promise<Response> {
-  const forwarded = via === undefined ? undefined : await client.through(via, id, ask).catch(asFailure);
-  if (via !== undefined && !(forwarded instanceof CallFailure)) return forwarded as Response;
-  if (forwarded instanceof CallFailure && !isForwardingFailure(forwarded)) throw forwarded;
+  const forwarded = await client.through(via, id, ask).catch(asFailure);
+  if (!(forwarded instanceof CallFailure)) return forwarded;
+  if (!isForwardingFailure(forwarded)) throw forwarded;
   try {
     return await client.at(address, false, async (node) => {
       await verify?.(node);
       return await ask(node);
     });
   } catch (error) {
-    const failure = asFailure(error);
-    if (failure.reason !== 'CONNECTION') throw failure;
-    if (forwarded !== undefined) throw forwarded;
-    if (mayBeShard === true)
-      failure.message += `. Until every member runs release 0.6.0, this command needs access to each shard's own port, here ${address}`;
-    throw failure;
+    throw asFailure(error).reason === 'CONNECTION' ? forwarded : error;
   }
 }
 
@@ -82,28 +57,19 @@ export function verifier(
   return async (direct) => {
     if (isVerified) return;
     const found =
-      wanted === 'names-only'
-        ? undefined
-        : (await direct.call(ProbeServiceDefinition, 'probe', {}).catch(withoutProbe)).identity;
+      wanted === 'names-only' ? undefined : (await direct.call(ProbeServiceDefinition, 'probe', {})).identity;
     if (found !== wanted) {
       const { topology } = await direct.call(TopologyServiceDefinition, 'getTopology', {
         includeTokens: false,
       });
       checkNames(expected, direct.endpoint, topology);
-      // Releases before 0.5.0 report no identity.
-      if (found !== undefined)
+      if (wanted !== 'names-only')
         throw wanted === 'reject'
           ? unverified(direct.endpoint, expected.id)
           : wrongNode(direct.endpoint, `another node called ${expected.id}, which the cluster doesn't know`);
     }
     isVerified = true;
   };
-}
-
-/** The earliest releases have no ProbeService. */
-function withoutProbe(error: unknown): { readonly identity?: undefined } {
-  if (asFailure(error).code !== 'UNIMPLEMENTED') throw error;
-  return {};
 }
 
 /** Throws CallFailure unless the expected node reported this topology. Only the responding node has no reason for its state. */

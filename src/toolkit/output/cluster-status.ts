@@ -8,7 +8,7 @@ import { type Node, TopologyServiceDefinition } from '../../gen/kindred/v1/topol
 import type { ClusterClient } from '../client/client.ts';
 import { concurrentCallsMax, nodeStateText, reportedTopology } from '../client/cluster-nodes.ts';
 import { asFailure, CallFailure } from '../client/failure.ts';
-import { type ClusterNode, checkNames, reachNode, routedNodes } from '../client/node-route.ts';
+import { type ClusterNode, checkNames, reachNode } from '../client/node-route.ts';
 import { durationMsOf } from './duration-text.ts';
 import { timestampText } from './response-text.ts';
 
@@ -98,18 +98,18 @@ export async function clusterStatus(
 async function gatherStatus(client: ClusterClient, waitingFor: Set<string>): Promise<StatusReport> {
   const { endpoint, topology } = await reportedTopology(client);
   const { clusterId, nodes: members } = topology;
-  const routes = routedNodes(topology, endpoint);
   const all = members.length <= allPeersMax;
   const semaphore = new Semaphore(concurrentCallsMax);
   const quick = client.withTimeouts({ timeoutMs: askMs });
-  const ask = async (node: Node, route: ClusterNode): Promise<NodeReport> => {
+  const ask = async (node: Node): Promise<NodeReport> => {
+    const route = { id: node.id, address: node.address, via: endpoint };
     waitingFor.add(node.id);
     const own = await selfReport(route, clusterId, all, quick).finally(() => waitingFor.delete(node.id));
     return nodeReport(node, own);
   };
   const [reports, machines] = await Promise.all([
-    Promise.all(members.map((node, index) => semaphore.run(() => ask(node, routes[index] as ClusterNode)))),
-    machinesOf(routes, client),
+    Promise.all(members.map((node) => semaphore.run(() => ask(node)))),
+    machinesOf(members, client),
   ]).finally(() => quick.close());
   const nodes = reports.map((node) => ({ ...node, machine: machines.get(node.id) }));
   const disagreement = await client.disagreement();
@@ -126,12 +126,15 @@ async function gatherStatus(client: ClusterClient, waitingFor: Set<string>): Pro
   };
 }
 
-/** Maps shards to their machines. Asks the cluster only if a node could be a shard. */
+/** Maps shards to their machines. The call waits for every member, so it is made only if two nodes could be shards of one machine. */
 async function machinesOf(
-  members: readonly ClusterNode[],
+  members: readonly Node[],
   client: ClusterClient,
 ): Promise<ReadonlyMap<string, string | undefined>> {
-  if (!members.some(({ mayBeShard }) => mayBeShard)) return new Map();
+  const places = members.map(
+    ({ id, address }) => `${id.replace(/-\d+$/, '')} ${address.replace(/\d+$/, '')}`,
+  );
+  if (new Set(places).size === members.length) return new Map();
   const response = await client.query(ClusterServiceDefinition, 'getClusterStatus', {}).catch(asFailure);
   // The report is still correct without the machines. It then has one row for each shard.
   if (response instanceof CallFailure) return new Map();

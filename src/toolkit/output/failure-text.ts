@@ -1,6 +1,6 @@
 /** Formats a failed call as JSON, or as text with advice. */
 
-import { hasPhrase, hasRemedy } from '../../core/released-messages.ts';
+import { hasPhrase } from '../../core/released-messages.ts';
 import { shellWord } from '../../core/shell-words.ts';
 import { DEFAULT_ENDPOINT } from '../client/endpoint-list.ts';
 import { type CallFailure, reasonName } from '../client/failure.ts';
@@ -140,14 +140,6 @@ function correctionOf({ detail }: CallFailure): string | undefined {
   return flag === undefined ? undefined : `correct ${flag}`;
 }
 
-/**
- * Reports whether to suggest a weaker consistency level. That can't help if no replica is up, or if the bucket allows no weaker
- * level.
- */
-function mayUseWeakerLevel(failure: CallFailure): boolean {
-  return (failure.detail?.alive ?? 0) > 0 && hasRemedy(failure, 'use-weaker-level');
-}
-
 const earlierRelease =
   'that node runs an earlier release that does not support this command. Upgrade it, or choose another node with --endpoint';
 
@@ -192,11 +184,11 @@ function adviceFor(failure: CallFailure, { flags, key }: FailedCommand): string 
     case 'CONNECTION':
       return connectionAdvice(failure);
     case 'NOT_ENOUGH_REPLICAS':
-      if (failure.detail?.region !== undefined && hasRemedy(failure, 'use-other-region'))
+      if (failure.detail?.remedy === 'use-other-region')
         return `${nodesDown}. To work without region ${failure.detail.region}, use a node in another region with ${key === undefined ? '--local or ' : ''}--level local-quorum`;
       // If the level isn't regional, the error doesn't show whether the cluster has regions. The advice
       // therefore covers both cases.
-      return mayUseWeakerLevel(failure)
+      return failure.detail?.remedy === 'use-weaker-level'
         ? `${nodesDown}, or use a weaker level (--level local-quorum if the bucket spans regions and this node's region has a majority of its replicas up; otherwise --level one)`
         : `${nodesDown}, and start them`;
     case 'REPLICA_FAILURE':
@@ -211,7 +203,7 @@ function adviceFor(failure: CallFailure, { flags, key }: FailedCommand): string 
       return 'start over without --resume, or use the token with its original bucket, range and options';
     case 'CONFLICT':
       // A linearizable key has one version, so there is nothing to resolve.
-      return hasRemedy(failure, 'read-again')
+      return failure.detail?.remedy === 'read-again'
         ? `read the current value (${aboutKey('get')}), and write again with the context below`
         : `resolve the siblings: ${aboutKey('resolve')}`;
     case 'TYPE_MISMATCH':
@@ -232,7 +224,7 @@ function adviceFor(failure: CallFailure, { flags, key }: FailedCommand): string 
       const afterMs = failure.retryAfterMs;
       const retry = `try again ${afterMs === undefined ? 'later' : `after ${formatDurationMs(afterMs)}`}`;
       // A busy key is just as busy through another node.
-      return hasRemedy(failure, 'use-other-node') ? `${retry}, or use another node` : retry;
+      return failure.detail?.remedy === 'use-other-node' ? `${retry}, or use another node` : retry;
     }
     case 'DISK_FULL':
       return 'free up disk space on that node, or write through another node';
@@ -248,7 +240,7 @@ function adviceFor(failure: CallFailure, { flags, key }: FailedCommand): string 
       return correctionOf(failure);
     case 'INVALID_REQUEST':
       if (failure.code === 'UNIMPLEMENTED') return earlierRelease;
-      if (failure.detail?.field === 'condition' && hasRemedy(failure, 'use-linearizable-bucket')) {
+      if (failure.detail?.remedy === 'use-linearizable-bucket') {
         const create = clusterCommand(
           flags,
           'bucket',
