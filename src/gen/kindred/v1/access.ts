@@ -273,7 +273,7 @@ export interface GetAccessResponse {
   tokens: AccessToken[];
   /** All bucket quotas, sorted by bucket name. */
   bucketQuotas: BucketQuota[];
-  /** The version of the cluster map that contains these settings. Release 0.2.0 omits this field. */
+  /** The version of the cluster map that contains these settings. */
   mapNumber?: number | undefined;
 }
 

@@ -619,7 +619,7 @@ export interface DeleteBucketResponse {
 export interface ExportConfigurationRequest {
   /**
    * Whether the node must first confirm with the other members that it has the latest cluster map. If it can't, the
-   * call fails with `UNAVAILABLE`. Releases before 0.6.0 ignore this field. Default: false.
+   * call fails with `UNAVAILABLE`. Default: false.
    */
   confirm?:
     | boolean
@@ -645,13 +645,13 @@ export interface ExportConfigurationResponse {
   recentRevision?:
     | number
     | undefined;
-  /** The version of the cluster map that `configuration` describes. Releases before 0.6.0 don't set it. */
+  /** The version of the cluster map that `configuration` describes. */
   mapNumber?:
     | number
     | undefined;
   /**
-   * The random ID that tells the cluster from others with the same name. A cluster that an earlier release founded has
-   * none until all its members have run release 0.7.0 or later.
+   * The random ID that tells the cluster from others with the same name. It is unset while the cluster has none, as
+   * after it was separated from another cluster. The members agree on an ID as soon as all of them are up.
    */
   clusterUid?: string | undefined;
 }

@@ -146,8 +146,8 @@ export interface MemberHealth {
   /** The ID of the member. */
   nodeId: string;
   /**
-   * Why the member didn't respond: `UNAVAILABLE` if it is down, `DEADLINE_EXCEEDED` if it took more than a second, or
-   * `UNIMPLEMENTED` if it runs an earlier release. If this field is set, all following fields are empty.
+   * Why the member didn't respond: `UNAVAILABLE` if it is down, or `DEADLINE_EXCEEDED` if it took more than a second.
+   * If this field is set, all following fields are empty.
    */
   error:
     | ItemStatus
@@ -195,11 +195,11 @@ export interface MemberHealth {
   regionStatus?:
     | RegionStatus
     | undefined;
-  /** The member's recent traffic. It is unset unless it was requested and the member runs release 0.4.0 or later. */
+  /** The member's recent traffic. It is unset unless it was requested. */
   history?:
     | TrafficHistory
     | undefined;
-  /** The member's share of each bucket. It is unset unless it was requested and the member runs release 0.4.0 or later. */
+  /** The member's share of each bucket. It is unset unless it was requested. */
   bucketUsage?: BucketUsage | undefined;
 }
 
@@ -3505,7 +3505,7 @@ export const MeasureDivergenceResponse: MessageFns<MeasureDivergenceResponse> = 
  *
  * `GetHotSpots` and `MeasureDivergence` cover all shards if you call the port of their machine. To choose another node
  * or machine, send its ID in the request header `kindred-node`. `GetNodeStatus` and `TopologyService.GetTopology` accept
- * the ID of a node in that header. Releases before 0.6.0 ignore it.
+ * the ID of a node in that header.
  */
 export type DiagnosticServiceDefinition = typeof DiagnosticServiceDefinition;
 export const DiagnosticServiceDefinition = {

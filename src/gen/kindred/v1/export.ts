@@ -61,8 +61,7 @@ export interface ExportRequest {
     | undefined;
   /**
    * Whether the export may omit keys whose values have all expired. Nodes store such keys until they collect them like
-   * deletions. Expiry is decided by `ClusterTime`, or in release 0.5.0 by the responding node's clock. Release 0.4.0 and
-   * earlier ignore this field. Default: false.
+   * deletions. Expiry is decided by `ClusterTime`. Default: false.
    */
   omitExpired?:
     | boolean
@@ -70,15 +69,12 @@ export interface ExportRequest {
   /**
    * Whether to read the replicas that are up, even if they aren't a quorum. Use it to save what is left after a disaster.
    * The export may then lack acknowledged writes, and may hold outdated values, uncommitted writes and parts of
-   * transactions. This field overrides `local` and `whole_transactions`. Releases before 0.6.0 ignore it. Default: false.
+   * transactions. This field overrides `local` and `whole_transactions`. Default: false.
    */
   allowIncomplete?:
     | boolean
     | undefined;
-  /**
-   * Whether to set `ExportedVersion.touch`. Without it, a version still has its current expiration time, but an import
-   * can't tell when that was set. Default: false, because earlier releases of the CLI reject unknown fields.
-   */
+  /** This field has no effect. An export always includes `ExportedVersion.touch`. */
   includeTouches?: boolean | undefined;
 }
 
@@ -104,8 +100,7 @@ export interface ExportResponse {
   /**
    * Whether the bucket has ever had a transaction. If it has, an export without a `proof` may contain only some of a
    * transaction's writes. This field is set only in the last message, and only if the request had
-   * `report_transactions`. It is unset if the export is proven, if a node runs release 0.4.0 or earlier, or if a
-   * partition is unavailable.
+   * `report_transactions`. It is unset if the export is proven, or if a partition is unavailable.
    */
   hadTransactions?:
     | boolean
@@ -118,8 +113,7 @@ export interface ExportResponse {
   corrections: ExportedRecord[];
   /**
    * Whether the corrected export holds only whole transactions. This field is set only in the last message, and only if
-   * the request had `whole_transactions` or `allow_incomplete`, and the bucket is linearizable. Release 0.4.0 and
-   * earlier never set it.
+   * the request had `whole_transactions` or `allow_incomplete`, and the bucket is linearizable.
    */
   proof: ExportProof | undefined;
 }
@@ -174,7 +168,7 @@ export interface ExportedVersion {
    * `version`. This field is empty if the version is not a CRDT.
    */
   mergeState: Uint8Array;
-  /** The latest touch of a plain value, which has set `version.expire_time`. See `ExportRequest.include_touches`. */
+  /** The latest touch of a plain value, which has set `version.expire_time`. It tells an import when that time was set. */
   touch?: ExportedTouch | undefined;
 }
 

@@ -191,10 +191,7 @@ export interface PutRequest {
      */
     { $case: "keepExpiry"; value: boolean }
     | //
-    /**
-     * Stores a version that never expires, even if the bucket has a default TTL. If you set this field, it must be
-     * true. In a bucket with a default TTL, it requires release 0.5.0 or later: see `keeps_later`.
-     */
+    /** Stores a version that never expires, even if the bucket has a default TTL. If you set this field, it must be true. */
     { $case: "never"; value: boolean }
     | undefined;
   /** The write options. Default: the bucket's settings. */
@@ -213,9 +210,6 @@ export interface PutRequest {
    * minutes if it covers none. A write that was made since then wins over the put. The replica first reads a quorum,
    * so that an earlier write with this option wins too. This option requires a context. In other buckets, a put with a
    * context always preserves later writes. Default: false.
-   *
-   * Releases before 0.5.0 ignore this field, so check `Node.version` first. Later releases fail the call with
-   * `FAILED_PRECONDITION` (`NOT_READY`) until they know that no member runs such a release.
    */
   keepsLater?:
     | boolean
@@ -237,7 +231,7 @@ export interface PutRequest {
    * even of those that `context` doesn't cover. `expiry` then applies only if the key has no value left. If a touch
    * has made a value expire since `context` was read, the new version is expired too. Default: false.
    *
-   * Set this field in a read-modify-write, and set `expiry` to what you have read. Releases before 0.8.0 ignore it.
+   * Set this field in a read-modify-write, and set `expiry` to what you have read.
    */
   inheritsExpiry?: boolean | undefined;
 }
@@ -423,10 +417,7 @@ export interface TouchRequest {
   key:
     | Key
     | undefined;
-  /**
-   * When the key expires. Required. The touch replaces the current expiration time, even with an earlier one. In
-   * linearizable buckets, a leader that runs a release before 0.6.0 only extends the key's lifetime.
-   */
+  /** When the key expires. Required. The touch replaces the current expiration time, even with an earlier one. */
   expiry:
     | //
     /**
@@ -743,10 +734,7 @@ export interface Check {
     /** Requires that a counter is greater than or equal to a number. A missing counter counts as zero. */
     { $case: "atLeast"; value: CounterBound }
     | //
-    /**
-     * Requires that a counter is less than or equal to a number. A missing counter counts as zero. Releases before
-     * 0.6.0 reject the transaction with `INVALID_ARGUMENT`.
-     */
+    /** Requires that a counter is less than or equal to a number. A missing counter counts as zero. */
     { $case: "atMost"; value: CounterBound }
     | undefined;
 }
@@ -845,10 +833,7 @@ export interface Operation {
     /** Updates a CRDT. */
     { $case: "update"; value: UpdateRequest }
     | //
-    /**
-     * Runs a transaction. Releases up to 0.6.0 reject it as an operation without `op`. See
-     * `GetPlacementResponse.first_leads`.
-     */
+    /** Runs a transaction. See `GetPlacementResponse.first_leads`. */
     { $case: "transact"; value: TransactRequest }
     | undefined;
   /**
@@ -6347,8 +6332,7 @@ export const KeyValueServiceDefinition = {
     /**
      * Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
      * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and exports show
-     * only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
-     * fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+     * only committed values, but they can show part of a transaction.
      */
     transact: {
       name: "Transact",
@@ -6371,7 +6355,6 @@ export const KeyValueServiceDefinition = {
      * Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
      * count toward a quota. If it fails, repeat the put within a second to keep your place. It fails with
      * `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the lock's replicas for a few seconds.
-     * Releases before 0.7.0 don't have this method.
      */
     waitForLock: {
       name: "WaitForLock",
@@ -6446,8 +6429,7 @@ export interface KeyValueServiceImplementation<CallContextExt = {}> {
   /**
    * Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
    * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and exports show
-   * only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
-   * fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+   * only committed values, but they can show part of a transaction.
    */
   transact(request: TransactRequest, context: CallContext & CallContextExt): Promise<DeepPartial<TransactResponse>>;
   /** Reads several keys of one linearizable bucket as they were at a single instant. */
@@ -6459,7 +6441,6 @@ export interface KeyValueServiceImplementation<CallContextExt = {}> {
    * Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
    * count toward a quota. If it fails, repeat the put within a second to keep your place. It fails with
    * `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the lock's replicas for a few seconds.
-   * Releases before 0.7.0 don't have this method.
    */
   waitForLock(
     request: WaitForLockRequest,
@@ -6526,8 +6507,7 @@ export interface KeyValueServiceClient<CallOptionsExt = {}> {
   /**
    * Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
    * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and exports show
-   * only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
-   * fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+   * only committed values, but they can show part of a transaction.
    */
   transact(request: DeepPartial<TransactRequest>, options?: CallOptions & CallOptionsExt): Promise<TransactResponse>;
   /** Reads several keys of one linearizable bucket as they were at a single instant. */
@@ -6539,7 +6519,6 @@ export interface KeyValueServiceClient<CallOptionsExt = {}> {
    * Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
    * count toward a quota. If it fails, repeat the put within a second to keep your place. It fails with
    * `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the lock's replicas for a few seconds.
-   * Releases before 0.7.0 don't have this method.
    */
   waitForLock(
     request: DeepPartial<WaitForLockRequest>,

@@ -122,7 +122,6 @@ export interface LongRunning {
    * A deletion reports `keys_seen`, `keys_deleted`, `keys_skipped` and `keys_left`. `keys_skipped` counts the keys that
    * it preserved, because they were written concurrently or at or after `written_before`. `keys_left` counts the keys
    * that it failed to delete, such as those with too few available replicas. Run the deletion again to remove them.
-   * Releases up to 0.5.0 count both kinds in `keys_left`.
    *
    * A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
    * A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
@@ -234,7 +233,7 @@ export interface ListOperationsRequest {
   runningOnly: boolean;
   /**
    * Whether to list only the operations that the caller's identity has started, which doesn't require the permission
-   * `inspect:*`. Releases up to 0.6.0 ignore this field. Default: false.
+   * `inspect:*`. Default: false.
    */
   ownOnly?: boolean | undefined;
 }
@@ -1843,8 +1842,7 @@ export const WatchOperationResponse: MessageFns<WatchOperationResponse> = {
  * A node keeps a history of its last 100 operations, which is lost when the node stops.
  *
  * `StartRepair` and `ListOperations` apply to the responding node, or to all shards if you call the port of their
- * machine. To choose another node or machine, send its ID in the request header `kindred-node`. Releases before 0.6.0
- * ignore that header, and know only their own operations.
+ * machine. To choose another node or machine, send its ID in the request header `kindred-node`.
  */
 export type OperationServiceDefinition = typeof OperationServiceDefinition;
 export const OperationServiceDefinition = {

@@ -155,23 +155,22 @@ export interface ProbeRequest {
 /** The response to a probe. */
 export interface ProbeResponse {
   /**
-   * The cluster's logical clock in microseconds, for `WriteOptions.start_by_micros`. It is unset if any member may run
-   * a release before 0.4.0, or if the members' clocks are too far apart. In that case, don't resend a write while an
-   * earlier attempt is in flight.
+   * The cluster's logical clock in microseconds, for `WriteOptions.start_by_micros`. It is unset if the members' clocks
+   * are too far apart. In that case, don't resend a write while an earlier attempt is in flight.
    */
   clockMicros?:
     | number
     | undefined;
   /**
    * A hash of the cluster ID, the node ID and the random ID of the node's store. It is positive, and differs even between
-   * clusters that have the same configuration. Releases before 0.5.0 don't set it. See `PlacementNode.identity`.
+   * clusters that have the same configuration. See `PlacementNode.identity`.
    */
   identity?:
     | number
     | undefined;
   /**
    * For a `second` probe: true if the node hasn't received the waiting probe, or any other bytes on its connection
-   * since you last asked. Releases up to 0.6.0 never set it.
+   * since you last asked.
    */
   connectionSilent?: boolean | undefined;
 }
@@ -213,7 +212,7 @@ export interface Node {
   clockSkew:
     | Duration
     | undefined;
-  /** The release that the node runs, such as `0.1.0`. It is empty if the release is not known yet. */
+  /** The release that the node runs, such as `0.9.0`. It is empty if the release is not known yet. */
   version: string;
   /**
    * When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
@@ -283,7 +282,7 @@ export interface GetTopologyResponse {
   regionStatus?:
     | RegionStatus
     | undefined;
-  /** The time according to the responding node and its peers. Releases before 0.6.0 don't set it. */
+  /** The time according to the responding node and its peers. */
   clusterTime: ClusterTime | undefined;
 }
 
@@ -417,7 +416,7 @@ export interface GetPlacementResponse {
   homes: number[];
   /**
    * A description of why the client should keep to `GetPlacementRequest.endpoints`. It is unset if the client may
-   * connect to other nodes. Releases before 0.6.0 never set it.
+   * connect to other nodes.
    */
   discoveryOffReason?:
     | string
@@ -431,8 +430,8 @@ export interface GetPlacementResponse {
     | undefined;
   /**
    * Whether the first replica of each partition is its preferred leader. If so, you save a network hop by sending writes
-   * and transactions to that replica, and every node accepts `Operation.transact`. It is set only for a linearizable
-   * bucket, and only if no member runs release 0.6.0 or earlier.
+   * and transactions to that replica, and every node accepts `Operation.transact`. It is true for a linearizable
+   * bucket, and unset for any other.
    */
   firstLeads?: boolean | undefined;
 }
@@ -457,8 +456,7 @@ export interface PlacementNode {
    * with `ERROR_REASON_NODE_DRAINING`, even if gRPC has reconnected in the meantime.
    *
    * It is unset if the client should keep to `GetPlacementRequest.endpoints`, for example because one of them is a proxy
-   * or because the node is in another region. The `listen.discovery` setting controls this. Releases before 0.5.0 never
-   * set it.
+   * or because the node is in another region. The `listen.discovery` setting controls this.
    */
   identity?: number | undefined;
 }

@@ -522,8 +522,8 @@ export const ErrorReason = {
    */
   ERROR_REASON_OPERATION_RUNNING: 27,
   /**
-   * ERROR_REASON_NOT_READY - Some members can't store this kind of data yet, because they are down or are running an earlier release. The error
-   * message lists those members. Code: `FAILED_PRECONDITION`.
+   * ERROR_REASON_NOT_READY - The cluster isn't ready for this kind of request. No request currently fails for this reason. Code:
+   * `FAILED_PRECONDITION`.
    */
   ERROR_REASON_NOT_READY: 28,
   /**
@@ -802,9 +802,6 @@ export interface Key {
   /**
    * The key group, 1 to 255 bytes. All keys in a group are stored on the same replicas, in byte order. If this field is
    * unset or empty, the key has no group.
-   *
-   * The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
-   * supports groups. Once such a write succeeds, you can't downgrade to an earlier release.
    */
   group?:
     | Uint8Array

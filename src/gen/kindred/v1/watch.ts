@@ -98,10 +98,7 @@ export interface WatchResponse {
    * too old, the resumed watch starts with a gap.
    */
   resumeToken: Uint8Array;
-  /**
-   * Whether this watch reports expiry. It is true in every message if you set `WatchRequest.report_expiry`. Nodes
-   * older than release 0.4.0 ignore that option and leave this field unset.
-   */
+  /** Whether this watch reports expiry. It is true in every message if you set `WatchRequest.report_expiry`. */
   reportExpiry?: boolean | undefined;
 }
 

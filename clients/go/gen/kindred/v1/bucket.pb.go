@@ -302,8 +302,7 @@ type GetBucketResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The bucket and its settings.
 	Bucket *Bucket `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
-	// The maximum number of members and fields of a CRDT, from the `data_types.members_max` setting. Releases before
-	// 0.5.0 don't set it.
+	// The maximum number of members and fields of a CRDT, from the `data_types.members_max` setting.
 	MaxMembers    *uint32 `protobuf:"varint,2,opt,name=max_members,json=maxMembers,proto3,oneof" json:"max_members,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

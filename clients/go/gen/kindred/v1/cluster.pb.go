@@ -2023,7 +2023,7 @@ func (x *DeleteBucketResponse) GetMapNumber() uint64 {
 type ExportConfigurationRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether the node must first confirm with the other members that it has the latest cluster map. If it can't, the
-	// call fails with `UNAVAILABLE`. Releases before 0.6.0 ignore this field. Default: false.
+	// call fails with `UNAVAILABLE`. Default: false.
 	Confirm *bool `protobuf:"varint,1,opt,name=confirm,proto3,oneof" json:"confirm,omitempty"`
 	// Whether a majority of the node's region is enough for `confirm`. The result may then lack recent changes from other
 	// regions. Default: false.
@@ -2085,10 +2085,10 @@ type ExportConfigurationResponse struct {
 	// A revision that is greater than any revision issued so far in this node's partitions. Save it with your backup, and
 	// pass it to `AdvanceRevisions` before you restore the backup.
 	RecentRevision *uint64 `protobuf:"varint,2,opt,name=recent_revision,json=recentRevision,proto3,oneof" json:"recent_revision,omitempty"`
-	// The version of the cluster map that `configuration` describes. Releases before 0.6.0 don't set it.
+	// The version of the cluster map that `configuration` describes.
 	MapNumber *uint64 `protobuf:"varint,3,opt,name=map_number,json=mapNumber,proto3,oneof" json:"map_number,omitempty"`
-	// The random ID that tells the cluster from others with the same name. A cluster that an earlier release founded has
-	// none until all its members have run release 0.7.0 or later.
+	// The random ID that tells the cluster from others with the same name. It is unset while the cluster has none, as
+	// after it was separated from another cluster. The members agree on an ID as soon as all of them are up.
 	ClusterUid    *string `protobuf:"bytes,4,opt,name=cluster_uid,json=clusterUid,proto3,oneof" json:"cluster_uid,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -513,8 +513,8 @@ type MemberHealth struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ID of the member.
 	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Why the member didn't respond: `UNAVAILABLE` if it is down, `DEADLINE_EXCEEDED` if it took more than a second, or
-	// `UNIMPLEMENTED` if it runs an earlier release. If this field is set, all following fields are empty.
+	// Why the member didn't respond: `UNAVAILABLE` if it is down, or `DEADLINE_EXCEEDED` if it took more than a second.
+	// If this field is set, all following fields are empty.
 	Error *ItemStatus `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	// When the member's process started. The counters restart at 0 whenever this value changes.
 	StartTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
@@ -543,9 +543,9 @@ type MemberHealth struct {
 	DataBytes uint64 `protobuf:"varint,13,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"`
 	// The member's region and replication lag. It is unset if the cluster has no regions.
 	RegionStatus *RegionStatus `protobuf:"bytes,14,opt,name=region_status,json=regionStatus,proto3,oneof" json:"region_status,omitempty"`
-	// The member's recent traffic. It is unset unless it was requested and the member runs release 0.4.0 or later.
+	// The member's recent traffic. It is unset unless it was requested.
 	History *TrafficHistory `protobuf:"bytes,15,opt,name=history,proto3,oneof" json:"history,omitempty"`
-	// The member's share of each bucket. It is unset unless it was requested and the member runs release 0.4.0 or later.
+	// The member's share of each bucket. It is unset unless it was requested.
 	BucketUsage   *BucketUsage `protobuf:"bytes,16,opt,name=bucket_usage,json=bucketUsage,proto3,oneof" json:"bucket_usage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -36,7 +36,7 @@ const (
 //
 // `GetHotSpots` and `MeasureDivergence` cover all shards if you call the port of their machine. To choose another node
 // or machine, send its ID in the request header `kindred-node`. `GetNodeStatus` and `TopologyService.GetTopology` accept
-// the ID of a node in that header. Releases before 0.6.0 ignore it.
+// the ID of a node in that header.
 type DiagnosticServiceClient interface {
 	// Queries every replica of a key and returns what each one stores.
 	InspectKey(ctx context.Context, in *InspectKeyRequest, opts ...grpc.CallOption) (*InspectKeyResponse, error)
@@ -117,7 +117,7 @@ func (c *diagnosticServiceClient) MeasureDivergence(ctx context.Context, in *Mea
 //
 // `GetHotSpots` and `MeasureDivergence` cover all shards if you call the port of their machine. To choose another node
 // or machine, send its ID in the request header `kindred-node`. `GetNodeStatus` and `TopologyService.GetTopology` accept
-// the ID of a node in that header. Releases before 0.6.0 ignore it.
+// the ID of a node in that header.
 type DiagnosticServiceServer interface {
 	// Queries every replica of a key and returns what each one stores.
 	InspectKey(context.Context, *InspectKeyRequest) (*InspectKeyResponse, error)

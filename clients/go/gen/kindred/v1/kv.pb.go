@@ -379,9 +379,6 @@ type PutRequest struct {
 	// minutes if it covers none. A write that was made since then wins over the put. The replica first reads a quorum,
 	// so that an earlier write with this option wins too. This option requires a context. In other buckets, a put with a
 	// context always preserves later writes. Default: false.
-	//
-	// Releases before 0.5.0 ignore this field, so check `Node.version` first. Later releases fail the call with
-	// `FAILED_PRECONDITION` (`NOT_READY`) until they know that no member runs such a release.
 	KeepsLater *bool `protobuf:"varint,12,opt,name=keeps_later,json=keepsLater,proto3,oneof" json:"keeps_later,omitempty"`
 	// A random ID of up to 64 characters that gives this put a place in the queue of a lock. It applies only to a put
 	// with the condition `absent` and a `ttl`, outside of a transaction. While other waiters are ahead, the put is not
@@ -395,7 +392,7 @@ type PutRequest struct {
 	// even of those that `context` doesn't cover. `expiry` then applies only if the key has no value left. If a touch
 	// has made a value expire since `context` was read, the new version is expired too. Default: false.
 	//
-	// Set this field in a read-modify-write, and set `expiry` to what you have read. Releases before 0.8.0 ignore it.
+	// Set this field in a read-modify-write, and set `expiry` to what you have read.
 	InheritsExpiry *bool `protobuf:"varint,14,opt,name=inherits_expiry,json=inheritsExpiry,proto3,oneof" json:"inherits_expiry,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -600,8 +597,7 @@ type PutRequest_KeepExpiry struct {
 }
 
 type PutRequest_Never struct {
-	// Stores a version that never expires, even if the bucket has a default TTL. If you set this field, it must be
-	// true. In a bucket with a default TTL, it requires release 0.5.0 or later: see `keeps_later`.
+	// Stores a version that never expires, even if the bucket has a default TTL. If you set this field, it must be true.
 	Never bool `protobuf:"varint,11,opt,name=never,proto3,oneof"`
 }
 
@@ -1208,8 +1204,7 @@ type TouchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The key to touch. Required.
 	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// When the key expires. Required. The touch replaces the current expiration time, even with an earlier one. In
-	// linearizable buckets, a leader that runs a release before 0.6.0 only extends the key's lifetime.
+	// When the key expires. Required. The touch replaces the current expiration time, even with an earlier one.
 	//
 	// Types that are valid to be assigned to Expiry:
 	//
@@ -2535,8 +2530,7 @@ type Check_AtLeast struct {
 }
 
 type Check_AtMost struct {
-	// Requires that a counter is less than or equal to a number. A missing counter counts as zero. Releases before
-	// 0.6.0 reject the transaction with `INVALID_ARGUMENT`.
+	// Requires that a counter is less than or equal to a number. A missing counter counts as zero.
 	AtMost *CounterBound `protobuf:"bytes,4,opt,name=at_most,json=atMost,proto3,oneof"`
 }
 
@@ -3055,8 +3049,7 @@ type Operation_Update struct {
 }
 
 type Operation_Transact struct {
-	// Runs a transaction. Releases up to 0.6.0 reject it as an operation without `op`. See
-	// `GetPlacementResponse.first_leads`.
+	// Runs a transaction. See `GetPlacementResponse.first_leads`.
 	Transact *TransactRequest `protobuf:"bytes,10,opt,name=transact,proto3,oneof"`
 }
 

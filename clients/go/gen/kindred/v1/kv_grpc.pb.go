@@ -77,15 +77,13 @@ type KeyValueServiceClient interface {
 	GetWriteOutcome(ctx context.Context, in *GetWriteOutcomeRequest, opts ...grpc.CallOption) (*GetWriteOutcomeResponse, error)
 	// Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
 	// are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and exports show
-	// only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
-	// fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+	// only committed values, but they can show part of a transaction.
 	Transact(ctx context.Context, in *TransactRequest, opts ...grpc.CallOption) (*TransactResponse, error)
 	// Reads several keys of one linearizable bucket as they were at a single instant.
 	TransactGet(ctx context.Context, in *TransactGetRequest, opts ...grpc.CallOption) (*TransactGetResponse, error)
 	// Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
 	// count toward a quota. If it fails, repeat the put within a second to keep your place. It fails with
 	// `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the lock's replicas for a few seconds.
-	// Releases before 0.7.0 don't have this method.
 	WaitForLock(ctx context.Context, in *WaitForLockRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WaitForLockResponse], error)
 }
 
@@ -307,15 +305,13 @@ type KeyValueServiceServer interface {
 	GetWriteOutcome(context.Context, *GetWriteOutcomeRequest) (*GetWriteOutcomeResponse, error)
 	// Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
 	// are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and exports show
-	// only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
-	// fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+	// only committed values, but they can show part of a transaction.
 	Transact(context.Context, *TransactRequest) (*TransactResponse, error)
 	// Reads several keys of one linearizable bucket as they were at a single instant.
 	TransactGet(context.Context, *TransactGetRequest) (*TransactGetResponse, error)
 	// Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
 	// count toward a quota. If it fails, repeat the put within a second to keep your place. It fails with
 	// `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the lock's replicas for a few seconds.
-	// Releases before 0.7.0 don't have this method.
 	WaitForLock(*WaitForLockRequest, grpc.ServerStreamingServer[WaitForLockResponse]) error
 	mustEmbedUnimplementedKeyValueServiceServer()
 }

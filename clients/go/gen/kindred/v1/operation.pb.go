@@ -475,7 +475,6 @@ type LongRunning struct {
 	// A deletion reports `keys_seen`, `keys_deleted`, `keys_skipped` and `keys_left`. `keys_skipped` counts the keys that
 	// it preserved, because they were written concurrently or at or after `written_before`. `keys_left` counts the keys
 	// that it failed to delete, such as those with too few available replicas. Run the deletion again to remove them.
-	// Releases up to 0.5.0 count both kinds in `keys_left`.
 	//
 	// A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
 	// A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
@@ -707,7 +706,7 @@ type ListOperationsRequest struct {
 	// Whether to omit operations that have ended.
 	RunningOnly bool `protobuf:"varint,1,opt,name=running_only,json=runningOnly,proto3" json:"running_only,omitempty"`
 	// Whether to list only the operations that the caller's identity has started, which doesn't require the permission
-	// `inspect:*`. Releases up to 0.6.0 ignore this field. Default: false.
+	// `inspect:*`. Default: false.
 	OwnOnly       *bool `protobuf:"varint,2,opt,name=own_only,json=ownOnly,proto3,oneof" json:"own_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

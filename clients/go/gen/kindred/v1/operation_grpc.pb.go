@@ -38,8 +38,7 @@ const (
 // A node keeps a history of its last 100 operations, which is lost when the node stops.
 //
 // `StartRepair` and `ListOperations` apply to the responding node, or to all shards if you call the port of their
-// machine. To choose another node or machine, send its ID in the request header `kindred-node`. Releases before 0.6.0
-// ignore that header, and know only their own operations.
+// machine. To choose another node or machine, send its ID in the request header `kindred-node`.
 type OperationServiceClient interface {
 	// Starts comparing the data of a node or a machine with the other replicas and repairing the differences. To repair
 	// the whole cluster, call this method for every node, as `kindred repair` does. A node runs only one repair at a time,
@@ -164,8 +163,7 @@ type OperationService_WatchOperationClient = grpc.ServerStreamingClient[WatchOpe
 // A node keeps a history of its last 100 operations, which is lost when the node stops.
 //
 // `StartRepair` and `ListOperations` apply to the responding node, or to all shards if you call the port of their
-// machine. To choose another node or machine, send its ID in the request header `kindred-node`. Releases before 0.6.0
-// ignore that header, and know only their own operations.
+// machine. To choose another node or machine, send its ID in the request header `kindred-node`.
 type OperationServiceServer interface {
 	// Starts comparing the data of a node or a machine with the other replicas and repairing the differences. To repair
 	// the whole cluster, call this method for every node, as `kindred repair` does. A node runs only one repair at a time,

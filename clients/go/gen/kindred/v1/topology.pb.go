@@ -204,15 +204,14 @@ func (x *ProbeRequest) GetSecond() bool {
 // The response to a probe.
 type ProbeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The cluster's logical clock in microseconds, for `WriteOptions.start_by_micros`. It is unset if any member may run
-	// a release before 0.4.0, or if the members' clocks are too far apart. In that case, don't resend a write while an
-	// earlier attempt is in flight.
+	// The cluster's logical clock in microseconds, for `WriteOptions.start_by_micros`. It is unset if the members' clocks
+	// are too far apart. In that case, don't resend a write while an earlier attempt is in flight.
 	ClockMicros *uint64 `protobuf:"varint,1,opt,name=clock_micros,json=clockMicros,proto3,oneof" json:"clock_micros,omitempty"`
 	// A hash of the cluster ID, the node ID and the random ID of the node's store. It is positive, and differs even between
-	// clusters that have the same configuration. Releases before 0.5.0 don't set it. See `PlacementNode.identity`.
+	// clusters that have the same configuration. See `PlacementNode.identity`.
 	Identity *uint64 `protobuf:"varint,2,opt,name=identity,proto3,oneof" json:"identity,omitempty"`
 	// For a `second` probe: true if the node hasn't received the waiting probe, or any other bytes on its connection
-	// since you last asked. Releases up to 0.6.0 never set it.
+	// since you last asked.
 	ConnectionSilent *bool `protobuf:"varint,3,opt,name=connection_silent,json=connectionSilent,proto3,oneof" json:"connection_silent,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -297,7 +296,7 @@ type Node struct {
 	// How far the node's clock is ahead of the responding node's clock. It is negative if the clock is behind, and unset
 	// if the skew is not known yet.
 	ClockSkew *durationpb.Duration `protobuf:"bytes,9,opt,name=clock_skew,json=clockSkew,proto3" json:"clock_skew,omitempty"`
-	// The release that the node runs, such as `0.1.0`. It is empty if the release is not known yet.
+	// The release that the node runs, such as `0.9.0`. It is empty if the release is not known yet.
 	Version string `protobuf:"bytes,10,opt,name=version,proto3" json:"version,omitempty"`
 	// When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
 	// contact between the two nodes. It is unset if the node is not up.
@@ -607,7 +606,7 @@ type GetTopologyResponse struct {
 	// The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
 	// constantly, so `WatchTopology` doesn't report it.
 	RegionStatus *RegionStatus `protobuf:"bytes,2,opt,name=region_status,json=regionStatus,proto3,oneof" json:"region_status,omitempty"`
-	// The time according to the responding node and its peers. Releases before 0.6.0 don't set it.
+	// The time according to the responding node and its peers.
 	ClusterTime   *ClusterTime `protobuf:"bytes,3,opt,name=cluster_time,json=clusterTime,proto3" json:"cluster_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1207,14 +1206,14 @@ type GetPlacementResponse struct {
 	// order, are `homes[p * N]` through `homes[p * N + N - 1]`.
 	Homes []uint32 `protobuf:"varint,6,rep,packed,name=homes,proto3" json:"homes,omitempty"`
 	// A description of why the client should keep to `GetPlacementRequest.endpoints`. It is unset if the client may
-	// connect to other nodes. Releases before 0.6.0 never set it.
+	// connect to other nodes.
 	DiscoveryOffReason *string `protobuf:"bytes,7,opt,name=discovery_off_reason,json=discoveryOffReason,proto3,oneof" json:"discovery_off_reason,omitempty"`
 	// Whether the client should log `discovery_off_reason` as a warning, because it is likely to be a mistake or to
 	// overload a shard.
 	DiscoveryWarning *bool `protobuf:"varint,8,opt,name=discovery_warning,json=discoveryWarning,proto3,oneof" json:"discovery_warning,omitempty"`
 	// Whether the first replica of each partition is its preferred leader. If so, you save a network hop by sending writes
-	// and transactions to that replica, and every node accepts `Operation.transact`. It is set only for a linearizable
-	// bucket, and only if no member runs release 0.6.0 or earlier.
+	// and transactions to that replica, and every node accepts `Operation.transact`. It is true for a linearizable
+	// bucket, and unset for any other.
 	FirstLeads    *bool `protobuf:"varint,9,opt,name=first_leads,json=firstLeads,proto3,oneof" json:"first_leads,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1331,8 +1330,7 @@ type PlacementNode struct {
 	// with `ERROR_REASON_NODE_DRAINING`, even if gRPC has reconnected in the meantime.
 	//
 	// It is unset if the client should keep to `GetPlacementRequest.endpoints`, for example because one of them is a proxy
-	// or because the node is in another region. The `listen.discovery` setting controls this. Releases before 0.5.0 never
-	// set it.
+	// or because the node is in another region. The `listen.discovery` setting controls this.
 	Identity      *uint64 `protobuf:"varint,4,opt,name=identity,proto3,oneof" json:"identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -428,8 +428,8 @@ const (
 	// The node is already running the maximum number of operations of this kind: one repair, eight barriers, or one range
 	// deletion for each identity and bucket. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
 	ErrorReason_ERROR_REASON_OPERATION_RUNNING ErrorReason = 27
-	// Some members can't store this kind of data yet, because they are down or are running an earlier release. The error
-	// message lists those members. Code: `FAILED_PRECONDITION`.
+	// The cluster isn't ready for this kind of request. No request currently fails for this reason. Code:
+	// `FAILED_PRECONDITION`.
 	ErrorReason_ERROR_REASON_NOT_READY ErrorReason = 28
 	// A resume token is corrupt, or belongs to a different request or cluster. Start over without a token. Code:
 	// `INVALID_ARGUMENT`.
@@ -599,9 +599,6 @@ type Key struct {
 	Key []byte `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	// The key group, 1 to 255 bytes. All keys in a group are stored on the same replicas, in byte order. If this field is
 	// unset or empty, the key has no group.
-	//
-	// The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
-	// supports groups. Once such a write succeeds, you can't downgrade to an earlier release.
 	Group []byte `protobuf:"bytes,3,opt,name=group,proto3,oneof" json:"group,omitempty"`
 	// The key within the group. Set it if and only if you set `group`. It must be at least 1 byte long, and the combined
 	// length of `group` and `group_key` can't exceed 1,023 bytes. The same `group_key` in another group refers to a

@@ -191,8 +191,7 @@ type WatchResponse struct {
 	// retain all later changes. The `watch` section of the configuration controls how long they do so. If the token is
 	// too old, the resumed watch starts with a gap.
 	ResumeToken []byte `protobuf:"bytes,5,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
-	// Whether this watch reports expiry. It is true in every message if you set `WatchRequest.report_expiry`. Nodes
-	// older than release 0.4.0 ignore that option and leave this field unset.
+	// Whether this watch reports expiry. It is true in every message if you set `WatchRequest.report_expiry`.
 	ReportExpiry  *bool `protobuf:"varint,6,opt,name=report_expiry,json=reportExpiry,proto3,oneof" json:"report_expiry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -196,9 +196,7 @@ class GetBucketResponse(_message.Message):
     BUCKET_FIELD_NUMBER: _builtins.int
     MAX_MEMBERS_FIELD_NUMBER: _builtins.int
     max_members: _builtins.int
-    """The maximum number of members and fields of a CRDT, from the `data_types.members_max` setting. Releases before
-    0.5.0 don't set it.
-    """
+    """The maximum number of members and fields of a CRDT, from the `data_types.members_max` setting."""
     @_builtins.property
     def bucket(self) -> Global___Bucket:
         """The bucket and its settings."""

@@ -1214,7 +1214,7 @@ class ExportConfigurationRequest(_message.Message):
     LOCAL_FIELD_NUMBER: _builtins.int
     confirm: _builtins.bool
     """Whether the node must first confirm with the other members that it has the latest cluster map. If it can't, the
-    call fails with `UNAVAILABLE`. Releases before 0.6.0 ignore this field. Default: false.
+    call fails with `UNAVAILABLE`. Default: false.
     """
     local: _builtins.bool
     """Whether a majority of the node's region is enough for `confirm`. The result may then lack recent changes from other
@@ -1260,10 +1260,10 @@ class ExportConfigurationResponse(_message.Message):
     pass it to `AdvanceRevisions` before you restore the backup.
     """
     map_number: _builtins.int
-    """The version of the cluster map that `configuration` describes. Releases before 0.6.0 don't set it."""
+    """The version of the cluster map that `configuration` describes."""
     cluster_uid: _builtins.str
-    """The random ID that tells the cluster from others with the same name. A cluster that an earlier release founded has
-    none until all its members have run release 0.7.0 or later.
+    """The random ID that tells the cluster from others with the same name. It is unset while the cluster has none, as
+    after it was separated from another cluster. The members agree on an ID as soon as all of them are up.
     """
     def __init__(
         self,

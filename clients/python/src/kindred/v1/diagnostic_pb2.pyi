@@ -371,8 +371,8 @@ class MemberHealth(_message.Message):
     """The approximate size of the stored data. The member measures it at most every ten seconds."""
     @_builtins.property
     def error(self) -> _types_pb2.ItemStatus:
-        """Why the member didn't respond: `UNAVAILABLE` if it is down, `DEADLINE_EXCEEDED` if it took more than a second, or
-        `UNIMPLEMENTED` if it runs an earlier release. If this field is set, all following fields are empty.
+        """Why the member didn't respond: `UNAVAILABLE` if it is down, or `DEADLINE_EXCEEDED` if it took more than a second.
+        If this field is set, all following fields are empty.
         """
 
     @_builtins.property
@@ -419,11 +419,11 @@ class MemberHealth(_message.Message):
 
     @_builtins.property
     def history(self) -> Global___TrafficHistory:
-        """The member's recent traffic. It is unset unless it was requested and the member runs release 0.4.0 or later."""
+        """The member's recent traffic. It is unset unless it was requested."""
 
     @_builtins.property
     def bucket_usage(self) -> Global___BucketUsage:
-        """The member's share of each bucket. It is unset unless it was requested and the member runs release 0.4.0 or later."""
+        """The member's share of each bucket. It is unset unless it was requested."""
 
     def __init__(
         self,

@@ -30,7 +30,7 @@ class DiagnosticServiceStub(object):
 
     `GetHotSpots` and `MeasureDivergence` cover all shards if you call the port of their machine. To choose another node
     or machine, send its ID in the request header `kindred-node`. `GetNodeStatus` and `TopologyService.GetTopology` accept
-    the ID of a node in that header. Releases before 0.6.0 ignore it.
+    the ID of a node in that header.
     """
 
     def __init__(self, channel):
@@ -71,7 +71,7 @@ class DiagnosticServiceServicer(object):
 
     `GetHotSpots` and `MeasureDivergence` cover all shards if you call the port of their machine. To choose another node
     or machine, send its ID in the request header `kindred-node`. `GetNodeStatus` and `TopologyService.GetTopology` accept
-    the ID of a node in that header. Releases before 0.6.0 ignore it.
+    the ID of a node in that header.
     """
 
     def InspectKey(self, request, context):
@@ -151,7 +151,7 @@ class DiagnosticService(object):
 
     `GetHotSpots` and `MeasureDivergence` cover all shards if you call the port of their machine. To choose another node
     or machine, send its ID in the request header `kindred-node`. `GetNodeStatus` and `TopologyService.GetTopology` accept
-    the ID of a node in that header. Releases before 0.6.0 ignore it.
+    the ID of a node in that header.
     """
 
     @staticmethod

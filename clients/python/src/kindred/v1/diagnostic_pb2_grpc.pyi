@@ -31,7 +31,7 @@ class DiagnosticServiceStub:
 
     `GetHotSpots` and `MeasureDivergence` cover all shards if you call the port of their machine. To choose another node
     or machine, send its ID in the request header `kindred-node`. `GetNodeStatus` and `TopologyService.GetTopology` accept
-    the ID of a node in that header. Releases before 0.6.0 ignore it.
+    the ID of a node in that header.
     """
 
     @_typing.overload
@@ -57,7 +57,7 @@ class DiagnosticServiceAsyncStub(DiagnosticServiceStub):
 
     `GetHotSpots` and `MeasureDivergence` cover all shards if you call the port of their machine. To choose another node
     or machine, send its ID in the request header `kindred-node`. `GetNodeStatus` and `TopologyService.GetTopology` accept
-    the ID of a node in that header. Releases before 0.6.0 ignore it.
+    the ID of a node in that header.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
@@ -79,7 +79,7 @@ class DiagnosticServiceServicer:
 
     `GetHotSpots` and `MeasureDivergence` cover all shards if you call the port of their machine. To choose another node
     or machine, send its ID in the request header `kindred-node`. `GetNodeStatus` and `TopologyService.GetTopology` accept
-    the ID of a node in that header. Releases before 0.6.0 ignore it.
+    the ID of a node in that header.
     """
 
     def InspectKey(

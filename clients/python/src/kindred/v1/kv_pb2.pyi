@@ -175,9 +175,7 @@ class PutRequest(_message.Message):
     never expires if there is no value to replace. If you set this field, it must be true.
     """
     never: _builtins.bool
-    """Stores a version that never expires, even if the bucket has a default TTL. If you set this field, it must be
-    true. In a bucket with a default TTL, it requires release 0.5.0 or later: see `keeps_later`.
-    """
+    """Stores a version that never expires, even if the bucket has a default TTL. If you set this field, it must be true."""
     return_current: _builtins.bool
     """Whether to return the current value when the condition is false. Default: false, in which case the response
     contains only the current revision and context.
@@ -187,9 +185,6 @@ class PutRequest(_message.Message):
     minutes if it covers none. A write that was made since then wins over the put. The replica first reads a quorum,
     so that an earlier write with this option wins too. This option requires a context. In other buckets, a put with a
     context always preserves later writes. Default: false.
-
-    Releases before 0.5.0 ignore this field, so check `Node.version` first. Later releases fail the call with
-    `FAILED_PRECONDITION` (`NOT_READY`) until they know that no member runs such a release.
     """
     waiter_id: _builtins.str
     """A random ID of up to 64 characters that gives this put a place in the queue of a lock. It applies only to a put
@@ -205,7 +200,7 @@ class PutRequest(_message.Message):
     even of those that `context` doesn't cover. `expiry` then applies only if the key has no value left. If a touch
     has made a value expire since `context` was read, the new version is expired too. Default: false.
 
-    Set this field in a read-modify-write, and set `expiry` to what you have read. Releases before 0.8.0 ignore it.
+    Set this field in a read-modify-write, and set `expiry` to what you have read.
     """
     @_builtins.property
     def key(self) -> _types_pb2.Key:
@@ -1254,9 +1249,7 @@ class Check(_message.Message):
 
     @_builtins.property
     def at_most(self) -> Global___CounterBound:
-        """Requires that a counter is less than or equal to a number. A missing counter counts as zero. Releases before
-        0.6.0 reject the transaction with `INVALID_ARGUMENT`.
-        """
+        """Requires that a counter is less than or equal to a number. A missing counter counts as zero."""
 
     def __init__(
         self,
@@ -1507,9 +1500,7 @@ class Operation(_message.Message):
 
     @_builtins.property
     def transact(self) -> Global___TransactRequest:
-        """Runs a transaction. Releases up to 0.6.0 reject it as an operation without `op`. See
-        `GetPlacementResponse.first_leads`.
-        """
+        """Runs a transaction. See `GetPlacementResponse.first_leads`."""
 
     @_builtins.property
     def timeout(self) -> _duration_pb2.Duration:

@@ -196,8 +196,7 @@ class KeyValueServiceServicer(object):
     def Transact(self, request, context):
         """Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
         are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and exports show
-        only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
-        fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+        only committed values, but they can show part of a transaction.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -214,7 +213,6 @@ class KeyValueServiceServicer(object):
         """Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
         count toward a quota. If it fails, repeat the put within a second to keep your place. It fails with
         `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the lock's replicas for a few seconds.
-        Releases before 0.7.0 don't have this method.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -77,8 +77,7 @@ class KeyValueServiceStub:
     Transact: _grpc.UnaryUnaryMultiCallable[_kv_pb2.TransactRequest, _kv_pb2.TransactResponse]
     """Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
     are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and exports show
-    only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
-    fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+    only committed values, but they can show part of a transaction.
     """
     TransactGet: _grpc.UnaryUnaryMultiCallable[_kv_pb2.TransactGetRequest, _kv_pb2.TransactGetResponse]
     """Reads several keys of one linearizable bucket as they were at a single instant."""
@@ -86,7 +85,6 @@ class KeyValueServiceStub:
     """Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
     count toward a quota. If it fails, repeat the put within a second to keep your place. It fails with
     `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the lock's replicas for a few seconds.
-    Releases before 0.7.0 don't have this method.
     """
 
 @_typing.type_check_only
@@ -138,8 +136,7 @@ class KeyValueServiceAsyncStub(KeyValueServiceStub):
     Transact: _aio.UnaryUnaryMultiCallable[_kv_pb2.TransactRequest, _kv_pb2.TransactResponse]  # type: ignore[assignment]
     """Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
     are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and exports show
-    only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
-    fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+    only committed values, but they can show part of a transaction.
     """
     TransactGet: _aio.UnaryUnaryMultiCallable[_kv_pb2.TransactGetRequest, _kv_pb2.TransactGetResponse]  # type: ignore[assignment]
     """Reads several keys of one linearizable bucket as they were at a single instant."""
@@ -147,7 +144,6 @@ class KeyValueServiceAsyncStub(KeyValueServiceStub):
     """Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
     count toward a quota. If it fails, repeat the put within a second to keep your place. It fails with
     `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the lock's replicas for a few seconds.
-    Releases before 0.7.0 don't have this method.
     """
 
 class KeyValueServiceServicer:
@@ -251,8 +247,7 @@ class KeyValueServiceServicer:
     ) -> _typing.Union[_kv_pb2.TransactResponse, _abc.Awaitable[_kv_pb2.TransactResponse]]:
         """Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
         are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and exports show
-        only committed values, but they can show part of a transaction. A cluster's first transaction with a mutation
-        fails with `FAILED_PRECONDITION` (`NOT_READY`) unless every member is up and runs release 0.4.0 or later.
+        only committed values, but they can show part of a transaction.
         """
 
     def TransactGet(
@@ -270,7 +265,6 @@ class KeyValueServiceServicer:
         """Waits until a put with `PutRequest.waiter_id` is worth repeating. The call doesn't acquire the lock, and doesn't
         count toward a quota. If it fails, repeat the put within a second to keep your place. It fails with
         `UNAVAILABLE` (`NOT_ENOUGH_REPLICAS`) if the node has lacked a quorum of the lock's replicas for a few seconds.
-        Releases before 0.7.0 don't have this method.
         """
 
 def add_KeyValueServiceServicer_to_server(servicer: KeyValueServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -30,8 +30,7 @@ class OperationServiceStub(object):
     A node keeps a history of its last 100 operations, which is lost when the node stops.
 
     `StartRepair` and `ListOperations` apply to the responding node, or to all shards if you call the port of their
-    machine. To choose another node or machine, send its ID in the request header `kindred-node`. Releases before 0.6.0
-    ignore that header, and know only their own operations.
+    machine. To choose another node or machine, send its ID in the request header `kindred-node`.
     """
 
     def __init__(self, channel):
@@ -82,8 +81,7 @@ class OperationServiceServicer(object):
     A node keeps a history of its last 100 operations, which is lost when the node stops.
 
     `StartRepair` and `ListOperations` apply to the responding node, or to all shards if you call the port of their
-    machine. To choose another node or machine, send its ID in the request header `kindred-node`. Releases before 0.6.0
-    ignore that header, and know only their own operations.
+    machine. To choose another node or machine, send its ID in the request header `kindred-node`.
     """
 
     def StartRepair(self, request, context):
@@ -198,8 +196,7 @@ class OperationService(object):
     A node keeps a history of its last 100 operations, which is lost when the node stops.
 
     `StartRepair` and `ListOperations` apply to the responding node, or to all shards if you call the port of their
-    machine. To choose another node or machine, send its ID in the request header `kindred-node`. Releases before 0.6.0
-    ignore that header, and know only their own operations.
+    machine. To choose another node or machine, send its ID in the request header `kindred-node`.
     """
 
     @staticmethod

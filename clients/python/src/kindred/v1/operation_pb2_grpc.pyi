@@ -31,8 +31,7 @@ class OperationServiceStub:
     A node keeps a history of its last 100 operations, which is lost when the node stops.
 
     `StartRepair` and `ListOperations` apply to the responding node, or to all shards if you call the port of their
-    machine. To choose another node or machine, send its ID in the request header `kindred-node`. Releases before 0.6.0
-    ignore that header, and know only their own operations.
+    machine. To choose another node or machine, send its ID in the request header `kindred-node`.
     """
 
     @_typing.overload
@@ -77,8 +76,7 @@ class OperationServiceAsyncStub(OperationServiceStub):
     A node keeps a history of its last 100 operations, which is lost when the node stops.
 
     `StartRepair` and `ListOperations` apply to the responding node, or to all shards if you call the port of their
-    machine. To choose another node or machine, send its ID in the request header `kindred-node`. Releases before 0.6.0
-    ignore that header, and know only their own operations.
+    machine. To choose another node or machine, send its ID in the request header `kindred-node`.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
@@ -119,8 +117,7 @@ class OperationServiceServicer:
     A node keeps a history of its last 100 operations, which is lost when the node stops.
 
     `StartRepair` and `ListOperations` apply to the responding node, or to all shards if you call the port of their
-    machine. To choose another node or machine, send its ID in the request header `kindred-node`. Releases before 0.6.0
-    ignore that header, and know only their own operations.
+    machine. To choose another node or machine, send its ID in the request header `kindred-node`.
     """
 
     def StartRepair(

@@ -129,17 +129,16 @@ class ProbeResponse(_message.Message):
     IDENTITY_FIELD_NUMBER: _builtins.int
     CONNECTION_SILENT_FIELD_NUMBER: _builtins.int
     clock_micros: _builtins.int
-    """The cluster's logical clock in microseconds, for `WriteOptions.start_by_micros`. It is unset if any member may run
-    a release before 0.4.0, or if the members' clocks are too far apart. In that case, don't resend a write while an
-    earlier attempt is in flight.
+    """The cluster's logical clock in microseconds, for `WriteOptions.start_by_micros`. It is unset if the members' clocks
+    are too far apart. In that case, don't resend a write while an earlier attempt is in flight.
     """
     identity: _builtins.int
     """A hash of the cluster ID, the node ID and the random ID of the node's store. It is positive, and differs even between
-    clusters that have the same configuration. Releases before 0.5.0 don't set it. See `PlacementNode.identity`.
+    clusters that have the same configuration. See `PlacementNode.identity`.
     """
     connection_silent: _builtins.bool
     """For a `second` probe: true if the node hasn't received the waiting probe, or any other bytes on its connection
-    since you last asked. Releases up to 0.6.0 never set it.
+    since you last asked.
     """
     def __init__(
         self,
@@ -212,7 +211,7 @@ class Node(_message.Message):
     owned_fraction: _builtins.float
     """The fraction of all keys for which the node is a replica, from 0 to 1. The fractions of all nodes add up to N."""
     version: _builtins.str
-    """The release that the node runs, such as `0.1.0`. It is empty if the release is not known yet."""
+    """The release that the node runs, such as `0.9.0`. It is empty if the release is not known yet."""
     weight: _builtins.float
     """The node's share of the data relative to other nodes, from 0.1 to 10. Default: 1."""
     peer_address: _builtins.str
@@ -371,7 +370,7 @@ class GetTopologyResponse(_message.Message):
 
     @_builtins.property
     def cluster_time(self) -> Global___ClusterTime:
-        """The time according to the responding node and its peers. Releases before 0.6.0 don't set it."""
+        """The time according to the responding node and its peers."""
 
     def __init__(
         self,
@@ -697,7 +696,7 @@ class GetPlacementResponse(_message.Message):
     """The number of replicas that the table lists for each partition (N). It is at least 1, unless `hash` is empty."""
     discovery_off_reason: _builtins.str
     """A description of why the client should keep to `GetPlacementRequest.endpoints`. It is unset if the client may
-    connect to other nodes. Releases before 0.6.0 never set it.
+    connect to other nodes.
     """
     discovery_warning: _builtins.bool
     """Whether the client should log `discovery_off_reason` as a warning, because it is likely to be a mistake or to
@@ -705,8 +704,8 @@ class GetPlacementResponse(_message.Message):
     """
     first_leads: _builtins.bool
     """Whether the first replica of each partition is its preferred leader. If so, you save a network hop by sending writes
-    and transactions to that replica, and every node accepts `Operation.transact`. It is set only for a linearizable
-    bucket, and only if no member runs release 0.6.0 or earlier.
+    and transactions to that replica, and every node accepts `Operation.transact`. It is true for a linearizable
+    bucket, and unset for any other.
     """
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___PlacementNode]:
@@ -776,8 +775,7 @@ class PlacementNode(_message.Message):
     with `ERROR_REASON_NODE_DRAINING`, even if gRPC has reconnected in the meantime.
 
     It is unset if the client should keep to `GetPlacementRequest.endpoints`, for example because one of them is a proxy
-    or because the node is in another region. The `listen.discovery` setting controls this. Releases before 0.5.0 never
-    set it.
+    or because the node is in another region. The `listen.discovery` setting controls this.
     """
     def __init__(
         self,

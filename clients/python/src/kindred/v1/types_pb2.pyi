@@ -332,8 +332,8 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     deletion for each identity and bucket. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
     """
     ERROR_REASON_NOT_READY: _ErrorReason.ValueType  # 28
-    """Some members can't store this kind of data yet, because they are down or are running an earlier release. The error
-    message lists those members. Code: `FAILED_PRECONDITION`.
+    """The cluster isn't ready for this kind of request. No request currently fails for this reason. Code:
+    `FAILED_PRECONDITION`.
     """
     ERROR_REASON_RESUME_INVALID: _ErrorReason.ValueType  # 29
     """A resume token is corrupt, or belongs to a different request or cluster. Start over without a token. Code:
@@ -442,8 +442,8 @@ ERROR_REASON_OPERATION_RUNNING: ErrorReason.ValueType  # 27
 deletion for each identity and bucket. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
 """
 ERROR_REASON_NOT_READY: ErrorReason.ValueType  # 28
-"""Some members can't store this kind of data yet, because they are down or are running an earlier release. The error
-message lists those members. Code: `FAILED_PRECONDITION`.
+"""The cluster isn't ready for this kind of request. No request currently fails for this reason. Code:
+`FAILED_PRECONDITION`.
 """
 ERROR_REASON_RESUME_INVALID: ErrorReason.ValueType  # 29
 """A resume token is corrupt, or belongs to a different request or cluster. Start over without a token. Code:
@@ -514,9 +514,6 @@ class Key(_message.Message):
     group: _builtins.bytes
     """The key group, 1 to 255 bytes. All keys in a group are stored on the same replicas, in byte order. If this field is
     unset or empty, the key has no group.
-
-    The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
-    supports groups. Once such a write succeeds, you can't downgrade to an earlier release.
     """
     group_key: _builtins.bytes
     """The key within the group. Set it if and only if you set `group`. It must be at least 1 byte long, and the combined

@@ -128,9 +128,7 @@ class WatchResponse(_message.Message):
     too old, the resumed watch starts with a gap.
     """
     report_expiry: _builtins.bool
-    """Whether this watch reports expiry. It is true in every message if you set `WatchRequest.report_expiry`. Nodes
-    older than release 0.4.0 ignore that option and leave this field unset.
-    """
+    """Whether this watch reports expiry. It is true in every message if you set `WatchRequest.report_expiry`."""
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___KeyChange]:
         """The keys that changed. The list is empty in the first message, which is sent when the watch starts. It is also empty

@@ -159,10 +159,7 @@ export interface GetBucketResponse {
   bucket:
     | Bucket
     | undefined;
-  /**
-   * The maximum number of members and fields of a CRDT, from the `data_types.members_max` setting. Releases before
-   * 0.5.0 don't set it.
-   */
+  /** The maximum number of members and fields of a CRDT, from the `data_types.members_max` setting. */
   maxMembers?: number | undefined;
 }
 
