@@ -6,6 +6,7 @@
 import { copyBytes } from '../core/byte-slab.ts';
 import {
   covers,
+  emptyClock,
   type HybridClock,
   type OwnReplica,
   sameClock,
@@ -17,6 +18,7 @@ import { makeRoom } from '../core/causality/read-first.ts';
 import { isReclaimed, type VersionedRecord } from '../core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../core/causality/record-codec.ts';
 import { growsLiveData } from '../core/causality/record-growth.ts';
+import { assertRecordLaws } from '../core/causality/record-laws.ts';
 import { findAttempt, type RequestMemory, receiveRecord } from '../core/causality/request-memory.ts';
 import { decideRestamp, isOutranked } from '../core/causality/restamped-write.ts';
 import { decide } from '../core/causality/write-decision.ts';
@@ -40,6 +42,7 @@ import type {
 import type { HiddenTombstones } from './hidden-tombstones.ts';
 import {
   type CurrentRecord,
+  type NewestRecord,
   PendingRecords,
   type ReadRecord,
   type RecordChanges,
@@ -235,7 +238,7 @@ export class Replica {
       // On a retry, write the record again if the caller wants an fsync, because the first attempt may not have been synced.
       const isWritten = !replayed || kept !== held || options.sync || !this.#isStored(key, held);
       if (record.state !== undefined) this.#deps.crdtUse.noteCrdt();
-      const stored = isWritten ? this.#pending.write(key, current, bytes, options) : held?.stored;
+      const stored = isWritten ? this.store(key, current, record, bytes, options) : held?.stored;
       if (isWritten) {
         for (const version of record.versions) {
           if (sameDot(version.dot, dot) && !isReclaimed(version))
@@ -280,7 +283,19 @@ export class Replica {
     if (current.kind !== 'found') return;
     const record = this.#deps.closeEpochs(current.record);
     if (record === current.record) return;
-    await this.#pending.write(key, current, encodeRecord(record, crc32), { sync: false, unread: true });
+    await this.store(key, current, record, encodeRecord(record, crc32), { sync: false, unread: true });
+  }
+
+  /** Queues a record for the disk, unless a bug has made it illegal. `bytes` is its encoding. See `PendingRecords.write`. */
+  store(
+    key: RecordPlace,
+    current: CurrentRecord | NewestRecord,
+    record: VersionedRecord,
+    bytes: Uint8Array,
+    options: Parameters<PendingRecords['write']>[3],
+  ): Promise<void> {
+    assertRecordLaws(record, 'record' in current ? current.record.clock : emptyClock);
+    return this.#pending.write(key, current, bytes, options);
   }
 
   /** Like `queueMerge`, but resolves when the record is stored and reports all errors as rejections. */
@@ -368,7 +383,7 @@ export class Replica {
     // Rewrite an unchanged record if the caller wants an fsync, because the earlier write may have been buffered.
     const stored =
       changed || options.sync || !this.#isStored(key, held)
-        ? this.#pending.write(key, current, next, options)
+        ? this.store(key, current, merged, next, options)
         : held?.stored;
     // Equal clocks mean that both sides have seen the same writes.
     const hasReplaced =

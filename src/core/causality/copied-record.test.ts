@@ -4,7 +4,7 @@ import { MalformedError } from '../binary.ts';
 import { replicaId } from '../identity.ts';
 import { isStoredAsCopied } from './copied-record.ts';
 import type { Version, VersionedRecord } from './record.ts';
-import { encodeRecord } from './record-codec.ts';
+import { decodeRecord, encodeRecord } from './record-codec.ts';
 
 const [own, other] = [replicaId(7), replicaId(2 ** 40)];
 const dot = { replica: other, epoch: 3, counter: 300 };
@@ -49,3 +49,36 @@ test('rejects a corrupt record', () => {
     expect(() => of(corrupt)).toThrow(MalformedError);
   }
 });
+
+test('accepts exactly the records that the decoder accepts, whichever byte is wrong under a valid checksum', () => {
+  const earlier = { ...dot, epoch: 2, counter: 5 };
+  const full = {
+    ...version,
+    clock: [earlier, sibling.dot],
+    expiresAt: 9,
+    expirySum: 1,
+    requestId: new Uint8Array(16),
+  };
+  const bytes = encodeRecord({ clock: [earlier, dot], versions: [full] }, crc32);
+  const end = bytes.length - 4;
+  for (let at = 1; at < end; at++) {
+    for (const byte of [0, 1, 2, 3, 4, 6, 0x7f, 0x80, 0xff]) {
+      const changed = Buffer.from(bytes).fill(byte, at, at + 1);
+      changed.writeUInt32LE(crc32(changed.subarray(0, end)), end);
+      const isValid = unlessMalformed(() => decodeRecord(changed, crc32).versions.length === 1);
+      expect(
+        unlessMalformed(() => of(changed, true)),
+        `${byte} at ${at}`,
+      ).toBe(isValid);
+    }
+  }
+});
+
+function unlessMalformed(check: () => boolean): boolean {
+  try {
+    return check();
+  } catch (error) {
+    if (error instanceof MalformedError) return false;
+    throw error;
+  }
+}

@@ -63,22 +63,24 @@ export class StateWriter {
     this.natural(value < 0n ? -2n * value - 1n : 2n * value);
   }
 
-  actor({ replica, epoch }: Actor): void {
+  /** Asserts that the clock covers the actor's writes up to `counter` (I1). */
+  actor({ replica, epoch }: Actor, counter = 0): void {
     const clock = this.#clock;
     for (let index = 0; index < clock.length; index++) {
       const entry = clock[index] as Dot;
       const isOfClosed = isClosed(entry);
       if (entry.replica !== replica || !(entry.epoch === epoch || (isOfClosed && entry.epoch > epoch)))
         continue;
+      if (entry.counter < counter) break;
       this.#sink.varint(index);
       if (isOfClosed) this.#sink.varint(epoch);
       return;
     }
-    throw new Error('assertion failed: the record clock covers every dot of its state');
+    throw new Error('assertion failed: the record clock covers every dot of its state (I1)');
   }
 
   dot(dot: Dot): void {
-    this.actor(dot);
+    this.actor(dot, dot.counter);
     this.#sink.varint(dot.counter);
   }
 }

@@ -16,6 +16,13 @@ const nodeIsReplica: Patch = {
     '...newId({ random: { id53: () => [...options.nodeId].reduce((id, letter) => id * 31 + (letter.codePointAt(0) ?? 0), 7) } }),',
 };
 
+/** Lets a replica store an illegal record, so that the checkers have to find the bug. */
+export const lawsNotAsserted: Patch = {
+  file: 'src/replica/replica.ts',
+  was: "assertRecordLaws(record, 'record' in current ? current.record.clock : emptyClock);",
+  becomes: '',
+};
+
 export const brokenCausality: readonly BrokenVersion[] = [
   {
     name: 'dots-reused-after-forgetting',
@@ -61,6 +68,7 @@ export const brokenCausality: readonly BrokenVersion[] = [
     bug: 'a replica keeps the last record to arrive instead of merging it with its own',
     repeats: 'last write wins by arrival: Cassandra 2013, and every cache in front of a store',
     patches: [
+      lawsNotAsserted,
       {
         file: requests,
         was: 'local === undefined ? incoming : mergeRecords(local, incoming, policy)',
@@ -73,6 +81,7 @@ export const brokenCausality: readonly BrokenVersion[] = [
     bug: 'a merge keeps only one vector clock, and forgets the dots of the other',
     repeats: 'incomplete vector clock joins, which resurrect superseded siblings',
     patches: [
+      lawsNotAsserted,
       {
         file: record,
         was: 'const clock = joinClocks(a.clock, b.clock);',
@@ -219,6 +228,7 @@ export const brokenCausality: readonly BrokenVersion[] = [
     bug: 'if both vector clocks have an actor, their join takes the first counter instead of the greater one',
     repeats: 'incomplete vector clock joins',
     patches: [
+      lawsNotAsserted,
       {
         file: clocks,
         was: 'pushEntry(joined, left.counter >= right.counter ? left : right);',
@@ -258,6 +268,7 @@ export const brokenCausality: readonly BrokenVersion[] = [
     bug: 'old epochs are removed from a vector clock without recording that their writes were seen',
     repeats: 'Riak: pruned vector clocks, which resurrect superseded siblings',
     patches: [
+      lawsNotAsserted,
       {
         file: 'src/core/causality/closed-epochs.ts',
         was: 'closed.push({ replica, epoch: to, counter: allWrites });',

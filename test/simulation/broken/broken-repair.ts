@@ -1,5 +1,6 @@
 /** Bugs in Merkle trees, anti-entropy, failure detection, hinted handoff and tombstones. */
 
+import { lawsNotAsserted } from './broken-causality.ts';
 import type { BrokenVersion } from './broken-version.ts';
 
 const trees = 'src/repair/anti-entropy/replica-trees.ts';
@@ -66,6 +67,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
     bug: 'anti-entropy overwrites one record with the other instead of merging them',
     repeats: 'repair by copying: Cassandra with equal timestamps; rsync between replicas',
     patches: [
+      lawsNotAsserted,
       {
         file: 'src/repair/anti-entropy/key-repair.ts',
         was: "if (theirs.kind === 'found') {\n    const merged",
