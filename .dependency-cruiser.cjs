@@ -91,7 +91,7 @@ module.exports = {
       severity: 'error',
       comment: 'storage handles bytes, and cannot import messages or services',
       from: sources('^src/storage/'),
-      to: outside('storage|config|observe|env|core'),
+      to: outside('storage|previous-release|config|observe|env|core'),
     },
     {
       name: 'tls-stands-on-config',

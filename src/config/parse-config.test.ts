@@ -55,6 +55,7 @@ test('an empty configuration is a single node with one replica', () => {
   expect(config.storage).toEqual({
     engine: 'lsm',
     path: './data/n1',
+    offlineUpgrade: false,
     migrate: false,
     integrityCheck: 'full',
     recordCacheBytes: 992 * 1024 * 1024,

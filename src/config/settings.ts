@@ -424,6 +424,12 @@ export const settings = z.strictObject({
      */
     copy_of: id().optional(),
     /**
+     * Confirms that you have stopped every node of an [older release](docs/operating/upgrading.md#upgrade-from-an-older-release). The
+     * node then migrates its data directory without checking the other members' releases. Set it for one start only, because a node
+     * that migrates while older members are running can lock them out of the cluster.
+     */
+    offline_upgrade: z.boolean().default(false),
+    /**
      * Whether the node [migrates its data directory](docs/operating/upgrading.md#migrate-to-rocksdb) from LevelDB to RocksDB when it
      * starts. The node serves no requests until the copy is complete, and can't be rolled back to a release before 0.4.0 afterward.
      * The setting has no effect on a directory that doesn't use LevelDB.

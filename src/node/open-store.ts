@@ -71,6 +71,8 @@ async function openAsItIs(
       clusterId: config.cluster.id,
       copyOf: config.storage.copyOf,
       nodeId: config.node,
+      members: layout.members,
+      offlineUpgrade: config.storage.offlineUpgrade,
       partitionCount: config.cluster.partitions,
       commit: { backlogBytesMax: planMemory(config.memory.budgetBytes).peerQueueBytes },
       hintBytesMax: config.hints.bytesMax,

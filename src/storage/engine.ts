@@ -200,6 +200,7 @@ export type EngineErrorCode =
   | 'io-error' // read, write or fsync failed
   | 'damaged' // the engine's files are corrupt
   | 'other-engine' // the directory holds the files of another kind of engine
+  | 'older-members' // a member may run a release that this one can't share a cluster with
   | 'set-back' // peers have proved that the disk was rolled back to an earlier state
   | 'left-behind' // this store is no longer a member's, or this node can't discover the new members
   | 'outdated' // peers have garbage-collected tombstones that this store never received

@@ -28,6 +28,7 @@ const commonSections = [
 const rareSettings = [
   'listen.http2',
   'storage.copy_of',
+  'storage.offline_upgrade',
   'storage.migrate',
   'storage.integrity_check',
   'storage.record_cache_bytes',

@@ -165,6 +165,7 @@ function adviceFor(code: EngineErrorCode): string {
       return 'Check the disk (dmesg, smartctl), then restart the node';
     case 'locked':
     case 'other-engine':
+    case 'older-members':
     case 'set-back':
     case 'outdated':
     case 'left-behind':

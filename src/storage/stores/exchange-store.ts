@@ -26,8 +26,9 @@ import {
   type PeerExchanges,
   type ReliedExchange,
 } from '../core/stored-exchanges.ts';
+import type { EngineOperation } from '../engine.ts';
 import { number64, readNumber64, writeNumber64 } from '../number64.ts';
-import { openValue, sealValue } from '../value-envelope.ts';
+import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
 import { classBytes, readClass } from './class-bytes.ts';
 import type { SharedStorage } from './store-dependencies.ts';
 
@@ -186,17 +187,25 @@ export class ExchangeStore {
   }
 
   #put(key: Uint8Array, numbers: readonly number[], sync: boolean): Promise<void> {
-    const payload = new Uint8Array(1 + 8 * numbers.length);
-    payload[0] = format;
-    const view = new DataView(payload.buffer);
-    let at = 1;
-    for (const number of numbers) {
-      writeNumber64(view, at, number);
-      at += 8;
-    }
-    const value = sealValue(this.#deps.crc32, key, payload);
-    return this.#deps.commit.write({ kind: 'put', key, value }, { sync });
+    return this.#deps.commit.write(entryOf(this.#deps.crc32, key, numbers), { sync });
   }
+}
+
+/** Returns the write behind `ExchangeStore.putCompleteStore`, for a store that isn't open yet. */
+export function completeStoreEntry(crc32: Crc32, replicaId: number): EngineOperation {
+  return entryOf(crc32, Uint8Array.of(prefix, completeKind), [replicaId]);
+}
+
+function entryOf(crc32: Crc32, key: Uint8Array, numbers: readonly number[]): EngineOperation {
+  const payload = new Uint8Array(1 + 8 * numbers.length);
+  payload[0] = format;
+  const view = new DataView(payload.buffer);
+  let at = 1;
+  for (const number of numbers) {
+    writeNumber64(view, at, number);
+    at += 8;
+  }
+  return { kind: 'put', key, value: sealValue(crc32, key, payload) };
 }
 
 function nodeAt(key: Uint8Array, offset: number): NodeId {
