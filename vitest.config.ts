@@ -59,7 +59,7 @@ const config: ViteUserConfig = {
       // Tests of one module, and the suites that every implementation of an interface must pass.
       project('unit', [
         '{src,console/src,tools,bench}/**/*.test.ts',
-        'test/{acceptance,fences,property,survival}/**/*.test.ts',
+        'test/{acceptance,fences,property,released-data,survival}/**/*.test.ts',
       ]),
       // Tests in virtual time. The simulator forbids real timers while it runs, so these tests don't share a worker with the others.
       project('simulation', ['test/{checkers,membership,model,simulation,workload}/**/*.test.ts']),
