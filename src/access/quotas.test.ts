@@ -13,7 +13,7 @@ class Members {
   /** The members that have crashed. Their last entries stay. */
   readonly down = new Set<number>();
 
-  /** The `silent` members run an older release, and publish nothing. */
+  /** The `silent` members haven't been heard from. */
   constructor(count: number, silent = 0) {
     this.#quotas = Array.from({ length: count - silent }, () => new Quotas(() => count));
     this.#entries = new Array(count).fill(undefined);
@@ -69,7 +69,7 @@ test('a member returns what it has borrowed, and regains it after the other memb
   expect(members.run(8, [2_000])).toEqual([1_600]);
 });
 
-test('members of an older release keep their equal shares', () => {
+test('members that have not been heard from keep their equal shares', () => {
   expect(new Members(16, 12).run(5, [2_000])).toEqual([400]);
 });
 
@@ -111,7 +111,7 @@ test('tenants still borrow while one member serves 400 of them', () => {
   expect(admitted('identity elsewhere', other)).toEqual([10]);
   expect(admitted(own, crowded)).toEqual([10]);
   expect(admitted(shared, crowded, other)).toEqual([5, 5]);
-  // This ending makes earlier releases assume an equal share of the quotas that they can't read.
+  // Peers recognize the short claims by this ending.
   expect(entries[0]).toMatch(/\*$/);
 });
 

@@ -15,7 +15,7 @@ import { nodeHeader } from '../grpc-server/incoming-call.ts';
 import type { Call, MessageType } from '../grpc-server/service.ts';
 import { itemStatusOf, StatusError } from '../grpc-server/status.ts';
 import type { Peers } from '../membership/peers.ts';
-import { isUnsupported, type RequestFailure, request } from '../peer-link/peer-request.ts';
+import { type RequestFailure, request } from '../peer-link/peer-request.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 
 export interface MemberRequestsDependencies extends Pick<NodeContext, 'self' | 'env' | 'layout'> {
@@ -182,8 +182,6 @@ function isUnreachable(error: unknown): boolean {
 function errorOf(node: NodeId, failure: RequestFailure): StatusError {
   if (failure.kind === 'timed-out')
     return unavailable(`${node} did not respond in time`, status.DEADLINE_EXCEEDED);
-  if (isUnsupported(failure))
-    return unavailable(`${node} runs an earlier release: call its own port`, status.UNIMPLEMENTED);
   const why = failure.kind === 'error' ? failure.error.message : failure.reason;
   return unavailable(`the request to ${node} failed (${why})`);
 }

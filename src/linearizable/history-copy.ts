@@ -17,7 +17,7 @@ import type { HistoryGap } from '../core/linearizable/request-history.ts';
 import { forEachConcurrently } from '../env/async.ts';
 import type { ReadHistory } from '../gen/kindred/peer/v1/peer.ts';
 import type { Peers } from '../membership/peers.ts';
-import { isUnsupported, request } from '../peer-link/peer-request.ts';
+import { request } from '../peer-link/peer-request.ts';
 import { copyBound } from './core/history-copy.ts';
 
 export interface HistoryCopyDependencies extends Pick<NodeContext, 'layout' | 'store'> {
@@ -34,7 +34,7 @@ interface WantedHistory {
 }
 
 /** `in-doubt` means that the source can't tell whether some of the requests were committed. */
-type SourceResult = 'copied' | 'in-doubt' | 'unsupported' | 'failed';
+type SourceResult = 'copied' | 'in-doubt' | 'failed';
 
 const concurrentPartitions = 8;
 const concurrentKeys = 8;
@@ -100,7 +100,7 @@ export class HistoryCopy {
   }
 
   async #copyKey(key: AskedKey, owners: readonly NodeId[]): Promise<void> {
-    const { peers, store } = this.#deps;
+    const { peers } = this.#deps;
     const first = this.#wanted(key);
     if (first === undefined) return;
     const results: SourceResult[] = [];
@@ -108,11 +108,8 @@ export class HistoryCopy {
       results.push(await this.#copyFrom(source, this.#wanted(key) ?? first));
       if (results.at(-1) !== 'in-doubt' && this.#wanted(key) === undefined) return;
     }
-    const left = this.#wanted(key);
-    if (left === undefined) return;
+    if (this.#wanted(key) === undefined) return;
     if (results.length < owners.length || results.includes('failed')) this.#isComplete = false;
-    // Treat a source that runs a release before 0.4.0 as having no gaps. Leaders make the same assumption.
-    else if (results.includes('unsupported')) store.requests.narrow(key, left.gaps, []);
   }
 
   #wanted(key: AskedKey): WantedHistory | undefined {
@@ -135,7 +132,7 @@ export class HistoryCopy {
       const call: ReadHistory = { key: key.recordKey, stamp, requests, forgotten, after };
       const outcome = await request(peers.background(source), 'readHistory', call, { timeoutMs });
       if (this.#isOver) return 'failed';
-      if (outcome.kind !== 'reply') return isUnsupported(outcome) ? 'unsupported' : 'failed';
+      if (outcome.kind !== 'reply') return 'failed';
       const page = outcome.value;
       for (const gap of page.gaps) if (!gap.isExpired) uncovered.set(`${gap.after} ${gap.upTo}`, gap);
       const entries = page.entries.filter((entry) => entry.stamp <= bound);

@@ -65,7 +65,6 @@ test('health checks are public, and metrics require permission', async () => {
   const [status, body] = await ask('/metrics', scraper);
   expect(status).toBe(200);
   // Health probes are never rejected.
-  expect(body).toMatch(/kindred_certificate_days_left\{certificate="node"\} 36[45]/);
   expect(body).toMatch(/kindred_certificate_remaining_seconds\{certificate="node"\} 315\d{5}\b/);
   expect(body).toMatch(/kindred_connections_refused_total\{port="http",reason="plain-text"\} 1$/m);
   expect(body).toMatch(/kindred_connections_refused_total\{port="http",reason="no-certificate"\} 1$/m);

@@ -63,7 +63,6 @@ export function securePorts(
       hasPeers: () => tls.peers !== 'off' && hasPeers(),
     },
   );
-  metrics.certificateDaysLeft.readWith(() => certificates.daysLeft);
   metrics.certificateRemainingSeconds.readWith(() =>
     certificates.daysLeft.map(([certificate, days]) => [certificate, days * 86_400]),
   );

@@ -228,11 +228,6 @@ export class Metrics extends MetricSet {
     'Total size of the file system that contains the data directory.',
   );
 
-  readonly certificateDaysLeft = this.gauge(
-    'kindred_certificate_days_left',
-    'The same as `kindred_certificate_remaining_seconds`, in days. Nodes before 0.6.0 have only this metric.',
-    'certificate',
-  );
   readonly certificateRemainingSeconds = this.gauge(
     'kindred_certificate_remaining_seconds',
     "Time until a certificate in this node's chain expires. `certificate` is `node`, `intermediate` (from `tls.certificate`) or " +

@@ -1,4 +1,4 @@
-/** Encodes the state of a partition in replies. Release 0.6.0 uses two flags instead, and earlier releases report nothing. */
+/** Encodes the state of a partition in replies. */
 
 import type { PartitionState } from '../core/partition-state.ts';
 import { ReplicaError_Kind, PartitionState as StateNumber } from '../gen/kindred/peer/v1/peer.ts';
@@ -6,23 +6,20 @@ import { type ReplyBody, replicaError } from './peer-calls.ts';
 
 export interface StateFields {
   readonly state?: StateNumber | undefined;
-  readonly isRebuilding?: boolean | undefined;
-  readonly mayLackWrites?: boolean | undefined;
 }
 
 export const stateFields: Readonly<Record<PartitionState, StateFields>> = {
   complete: {},
-  provisional: { state: StateNumber.PARTITION_STATE_PROVISIONAL, isRebuilding: true },
-  rebuilding: { state: StateNumber.PARTITION_STATE_REBUILDING, isRebuilding: true, mayLackWrites: true },
-  empty: { state: StateNumber.PARTITION_STATE_EMPTY, isRebuilding: true },
+  provisional: { state: StateNumber.PARTITION_STATE_PROVISIONAL },
+  rebuilding: { state: StateNumber.PARTITION_STATE_REBUILDING },
+  empty: { state: StateNumber.PARTITION_STATE_EMPTY },
 };
 
-export function stateIn({ state, isRebuilding, mayLackWrites }: StateFields): PartitionState {
+export function stateIn({ state }: StateFields): PartitionState {
   switch (state) {
     case undefined:
     case StateNumber.PARTITION_STATE_UNSPECIFIED:
-      if (mayLackWrites === true) return 'rebuilding';
-      return isRebuilding === true ? 'provisional' : 'complete';
+      return 'complete';
     case StateNumber.PARTITION_STATE_PROVISIONAL:
       return 'provisional';
     case StateNumber.PARTITION_STATE_EMPTY:

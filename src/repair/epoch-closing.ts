@@ -48,8 +48,7 @@ export class EpochClosing {
 
   /** Records a successful round of exchanges that covered all data shared with the peer. */
   compared(peer: NodeId, startedAtMs: number, store: ReportedStore): void {
-    // Older releases don't report the state of their store.
-    if (store.replica === 0 || this.#deps.layout.step !== undefined) return;
+    if (this.#deps.layout.step !== undefined) return;
     this.#history.compared(peer, startedAtMs, store);
     this.#advance();
   }

@@ -42,8 +42,6 @@ function start(
   });
   const identity = {
     replicaId: replicaId(7),
-    formerReplicaId: undefined,
-    openedAtMark: 0,
     isFounder,
     foundingRecord,
   };
@@ -80,7 +78,6 @@ test('a store with records must sync if it missed the change that added the seco
 test.each([
   [true, [], 'rebuilding'],
   [true, ['eu3'], 'rebuilding'],
-  [undefined, [], 'provisional'],
   [false, [], 'rebuilding'],
   [false, ['eu3'], 'complete'],
 ])(

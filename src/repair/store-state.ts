@@ -26,10 +26,7 @@ import type { RegionProofs } from './regions/region-proofs.ts';
 
 export interface StoreStateDependencies {
   readonly layout: ClusterLayout;
-  readonly identity: Pick<
-    IdentityStore,
-    'replicaId' | 'formerReplicaId' | 'openedAtMark' | 'isFounder' | 'foundingRecord'
-  >;
+  readonly identity: Pick<IdentityStore, 'replicaId' | 'isFounder' | 'foundingRecord'>;
   readonly saved: Pick<ExchangeStore, 'syncState' | 'putSyncState' | 'completeStore' | 'putCompleteStore'>;
   readonly trees: Pick<ReplicaTrees, 'sharedPartitions'>;
   readonly proofs: Pick<RegionProofs, 'clear' | 'isSynced'>;
@@ -47,8 +44,7 @@ export interface StoreStateOptions {
 /** What another member knows about this node's past. */
 export interface MemberReport {
   readonly mapVersion: number;
-  /** Undefined if the member's release can't tell. */
-  readonly knowsPredecessor: boolean | undefined;
+  readonly knowsPredecessor: boolean;
   /** Whether the member's own store is complete. Otherwise, it may have forgotten whom its node has met. */
   readonly isComplete: boolean;
   /** Members that it has never met. */
@@ -62,8 +58,8 @@ export class StoreState implements PartitionStates {
   readonly #deps: StoreStateDependencies;
   readonly #options: StoreStateOptions;
   #isComplete: boolean;
-  /** `possible` means that a member of an earlier release can't tell, and `denied` that a member knows of none. */
-  #predecessor: 'unknown' | 'denied' | 'possible' | 'known' = 'unknown';
+  /** `denied` means that a member with a complete store knows of none. */
+  #predecessor: 'unknown' | 'denied' | 'known' = 'unknown';
   readonly #reports = new Map<NodeId, MemberReport>();
   /** The successful exchanges under the current placement, by owner class and peer. */
   readonly #exchanges = new Set<string>();
@@ -79,10 +75,7 @@ export class StoreState implements PartitionStates {
     this.#deps = dependencies;
     this.#options = options;
     const marker = saved.completeStore();
-    // Release 0.5.0 and earlier saved nothing, and their stores count as complete.
-    const isUpgraded =
-      marker === undefined && identity.openedAtMark > 0 && identity.formerReplicaId === undefined;
-    this.#isComplete = isUpgraded || marker === identity.replicaId || (identity.isFounder && !marker);
+    this.#isComplete = marker === identity.replicaId || (identity.isFounder && !marker);
     // Writes reach the disk in order, so this one is stored before the first watermark.
     if (marker === undefined)
       this.#save(this.#isComplete && !this.#mayChangeCluster ? identity.replicaId : 0);
@@ -104,9 +97,7 @@ export class StoreState implements PartitionStates {
     const unsynced = others.filter((node) => !this.#exchanges.has(`${ownerClass} ${node}`));
     if (unsynced.length === 0) return 'complete';
     const isSuspect =
-      this.#predecessor === 'denied'
-        ? unsynced.some((node) => this.#mayKnowPredecessor(node))
-        : this.#predecessor !== 'possible';
+      this.#predecessor !== 'denied' || unsynced.some((node) => this.#mayKnowPredecessor(node));
     const isLocal = (node: NodeId): boolean => layout.regionOf(node) === layout.region;
     const mustWait =
       others.every(isLocal) || (unsynced.some(isLocal) && !this.#provenClasses.has(ownerClass));
@@ -165,19 +156,15 @@ export class StoreState implements PartitionStates {
   }
 
   needsExchange(peer: NodeId): boolean {
-    const mayHavePredecessor = this.#predecessor === 'known' || this.#predecessor === 'possible';
-    return !this.#isComplete && mayHavePredecessor && this.#unsyncedClasses(peer).length > 0;
+    return !this.#isComplete && this.#predecessor === 'known' && this.#unsyncedClasses(peer).length > 0;
   }
 
   reported(peer: NodeId, report: MemberReport): void {
     this.#reports.set(peer, report);
     if (this.#predecessor === 'known') this.update();
-    else if (report.knowsPredecessor === true) this.#startRebuild();
+    else if (report.knowsPredecessor) this.#startRebuild();
     else {
-      // An earlier release records no founders, so the empty stores of its new clusters have to vouch for each other.
-      const isWitness = report.isComplete || this.#deps.identity.foundingRecord === undefined;
-      if (report.knowsPredecessor === undefined) this.#predecessor = 'possible';
-      else if (this.#predecessor === 'unknown' && isWitness) this.#predecessor = 'denied';
+      if (report.isComplete) this.#predecessor = 'denied';
       this.update();
     }
   }
@@ -205,7 +192,7 @@ export class StoreState implements PartitionStates {
 
   get mayJoinRegions(): boolean {
     const { layout, identity } = this.#deps;
-    // An empty store of an earlier release offers the map of its configuration file, under which there may be nothing to sync.
+    // Without a founding record, map 1 may come from an outdated configuration file, under which there is nothing to sync.
     const isMapInDoubt = identity.foundingRecord === undefined && layout.version === 1 && !this.#isComplete;
     return this.#emptyClasses.size === 0 && !(isMapInDoubt && this.#spanningClasses().length === 0);
   }

@@ -10,7 +10,7 @@ import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { sleep } from '../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
 import type { Timer } from '../env/env.ts';
-import { type ChangeProgress, type ReadChange, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
+import type { ChangeProgress, ReadChange } from '../gen/kindred/peer/v1/peer.ts';
 import type { Peers } from '../membership/peers.ts';
 import { request } from '../peer-link/peer-request.ts';
 import { logFailure } from '../storage/log-failure.ts';
@@ -43,8 +43,8 @@ export class StoreSync implements BackgroundService {
   readonly #tasks: TaskGroup;
   /** The earliest time of the next exchange, by class and peer. */
   readonly #dueMs = new Map<string, number>();
-  /** The members that have reported, or that are being asked, each with its release. An upgraded member can tell more. */
-  readonly #asked = new Map<NodeId, string>();
+  /** The members that have reported, or that are being asked. */
+  readonly #asked = new Set<NodeId>();
   readonly #notifying = new Set<NodeId>();
   #expediting: Timer | undefined;
   #isStarted = false;
@@ -93,8 +93,7 @@ export class StoreSync implements BackgroundService {
     storeState.update();
     if (storeState.isComplete) return;
     for (const { id } of layout.others)
-      if (peers.isUp(id) && this.#asked.get(id) !== this.#releaseOf(id))
-        void this.#tasks.run(() => this.#ask(id));
+      if (peers.isUp(id) && !this.#asked.has(id)) void this.#tasks.run(() => this.#ask(id));
     this.#expediting ??= this.#tasks.after(expediteEveryMs, () => this.#expedite());
   }
 
@@ -105,20 +104,16 @@ export class StoreSync implements BackgroundService {
     this.#advance();
   }
 
-  #releaseOf(peer: NodeId): string {
-    return this.#deps.peers.processOf(peer)?.softwareVersion ?? '';
-  }
-
   async #ask(peer: NodeId): Promise<void> {
     const { store, storeState } = this.#deps;
-    this.#asked.set(peer, this.#releaseOf(peer));
+    this.#asked.add(peer);
     const reply = await this.#call(peer, { store: store.identity.replicaId });
     if (reply === undefined) this.#asked.delete(peer);
     else {
-      const { number: mapVersion = 0, knowsOtherStore: knowsPredecessor, isRebuilding, unmet } = reply;
+      const { number: mapVersion, knowsOtherStore, isRebuilding, unmet } = reply;
       storeState.reported(peer, {
         mapVersion,
-        knowsPredecessor,
+        knowsPredecessor: knowsOtherStore === true,
         isComplete: isRebuilding !== true,
         unmet: unmet?.nodes ?? [],
       });
@@ -135,13 +130,12 @@ export class StoreSync implements BackgroundService {
     this.#advance();
   }
 
-  /** Resolves with `undefined` when it is time to retry, and with an empty reply if the peer's release doesn't know the call. */
-  async #call(peer: NodeId, call: ReadChange): Promise<Partial<ChangeProgress> | undefined> {
+  /** Resolves with `undefined` when it is time to retry. */
+  async #call(peer: NodeId, call: ReadChange): Promise<ChangeProgress | undefined> {
     const { env, peers } = this.#deps;
     // A slow response from a starting peer would distort the latency by which the data link detects a stall.
     const outcome = await request(peers.background(peer), 'readChange', call, { timeoutMs });
     if (outcome.kind === 'reply') return outcome.value;
-    if (outcome.kind === 'error' && outcome.error.kind === ReplicaError_Kind.KIND_INVALID) return {};
     await sleep(env.timers, outcome.kind === 'not-sent' ? connectMs : pollMs, this.#tasks.signal);
     return undefined;
   }

@@ -65,8 +65,7 @@ export class GatheredPages implements PageClient {
     for (const [at, page] of pages.entries()) wanted[at]?.answered({ kind: 'page', page });
     const rest = wanted.slice(pages.length);
     if (rest.length === 0) return;
-    // If only one page came back, request the rest individually. Either the partitions are large, or the replica runs an earlier
-    // release that returns one partition at a time.
+    // If only one page came back, the partitions are large, so request the rest individually.
     if (pages.length === 1) for (const page of rest) void this.#ask([page]);
     else void this.#ask(rest);
   }

@@ -5,7 +5,7 @@ import { MalformedError } from '../core/binary.ts';
 import { mapKeyOf } from '../core/bytes.ts';
 import type { ReplicaFailureReason } from '../core/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
-import { isInRange, orderOf, rangeAfter } from '../core/layout/key-range.ts';
+import { isInRange, orderOf } from '../core/layout/key-range.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
 import { withState } from '../core/partition-state.ts';
@@ -20,6 +20,7 @@ import type { PeerLink } from '../peer-link/peer-link.ts';
 import { request } from '../peer-link/peer-request.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 import { notSynced, stateFields, stateIn } from '../peer-link/state-fields.ts';
+import { pageFields } from '../previous-release/expected-fields.ts';
 import { EngineError } from '../storage/engine.ts';
 import {
   type FailedPage,
@@ -30,7 +31,6 @@ import {
   type PagesResponse,
   type PartitionPage,
   type PartitionPages,
-  pageBytesMax,
   pageReadMax,
 } from './partition-pages.ts';
 
@@ -92,7 +92,7 @@ export function pageCalls(pages: PartitionPages, layout: Pick<ClusterLayout, 'se
 }
 
 function messageOf(
-  { records, through, hash, statusRecords, cost, state = 'complete' }: PartitionPage,
+  { records, through, hash, hasStatusRecords, cost, state = 'complete' }: PartitionPage,
   reverse: boolean,
 ): ScannedPartition {
   return {
@@ -105,13 +105,13 @@ function messageOf(
     })),
     through: through ?? noBytes,
     hash: bytesOf(hash),
-    reverse,
     further: [],
-    hasStatusRecords: statusRecords === 'found',
+    hasStatusRecords: hasStatusRecords === true,
     readRecords: cost?.records,
     readBytes: cost?.bytes,
     deadRecords: cost?.dead,
     ...stateFields[state],
+    ...pageFields(reverse),
   };
 }
 
@@ -146,22 +146,7 @@ export class PeerPages implements PagesClient {
     this.#link = link;
   }
 
-  async read(request: PagesRequest, mapVersion: number): Promise<PagesResponse> {
-    const reply = await this.#ask(request, mapVersion);
-    // Release 0.1.0 doesn't support scans. It is the only release whose handshake omits the newest storage format.
-    if ('kind' in reply) return { ...reply, isUnsupported: this.#link.peer?.newestStorageFormat === 0 };
-    const { range, recordsMax } = request;
-    if (reply.reverse || range?.reverse !== true) return responseOf(reply, request);
-    // The peer doesn't support descending order.
-    const ascending = { ...range, reverse: false };
-    const first = responseOf(reply, { ...request, range: ascending });
-    if (first.kind === 'failed') return first;
-    const rest = (after: Uint8Array): Promise<PagesResponse> =>
-      this.read({ ...request, range: rangeAfter(ascending, after) }, mapVersion);
-    return await reversedPage(first.pages[0] as PartitionPage, rest, recordsMax);
-  }
-
-  async #ask(wanted: PagesRequest, mapVersion: number): Promise<ScannedPartition | FailedPage> {
+  async read(wanted: PagesRequest, mapVersion: number): Promise<PagesResponse> {
     const { ownerClass, partitions, range, content, withDeleted, withDependent, recordsMax } = wanted;
     const [partition, ...further] = partitions as [PartitionId];
     const value = {
@@ -184,7 +169,7 @@ export class PeerPages implements PagesClient {
     const outcome = await request(this.#link, 'scanPartition', value, { timeoutMs, mapVersion });
     // If the node's store was replaced during the call, it is no longer the replica that the scan chose.
     if (this.#link.peer?.replicaId !== store) return failed('lost');
-    if (outcome.kind === 'reply') return outcome.value;
+    if (outcome.kind === 'reply') return responseOf(outcome.value, wanted);
     return failed(outcome.kind === 'error' ? (reasons[outcome.error.kind] ?? 'rejected') : outcome.kind);
   }
 }
@@ -228,7 +213,7 @@ function pageOf(page: ScannedPartition): PartitionPage {
     records: records.map(pagedRecord),
     through: through.length === 0 ? undefined : through,
     hash: hash.length === 0 ? undefined : mapKeyOf(hash),
-    ...(hasStatusRecords !== false && { statusRecords: hasStatusRecords === true ? 'found' : 'unknown' }),
+    hasStatusRecords,
   };
 }
 
@@ -244,43 +229,4 @@ function pagedRecord({ key, record, digest, live, damaged: corrupt }: ScannedRec
 /** Hashes and digests are compared as strings with one character for each byte. */
 function bytesOf(text: string | undefined): Uint8Array {
   return text === undefined ? noBytes : Buffer.from(text, 'latin1');
-}
-
-/**
- * Builds a descending page from a peer whose release only supports ascending order. This reads the whole range for each page.
- * `first` is the first ascending page, and `read` fetches the page after a record key. The result has up to `recordsMax` records.
- */
-async function reversedPage(
-  first: PartitionPage,
-  read: (after: Uint8Array) => Promise<PagesResponse>,
-  recordsMax: number,
-): Promise<PagesResponse> {
-  let last: readonly PagedRecord[] = [];
-  let isCut = false;
-  let page = first;
-  let { hash } = first;
-  for (;;) {
-    const records = [...last, ...page.records];
-    last = fitting(records, recordsMax);
-    isCut ||= last.length < records.length;
-    if (page.through === undefined) break;
-    const response = await read(page.through);
-    if (response.kind === 'failed') return response;
-    page = response.pages[0] as PartitionPage;
-    // The pages form a consistent snapshot only if they all have the same hash.
-    if (page.hash !== hash) hash = undefined;
-  }
-  const records = last.toReversed();
-  const through = isCut ? records.at(-1)?.key : undefined;
-  return { kind: 'pages', pages: [{ records, through, hash }] };
-}
-
-/** Returns as many of the last records as fit in a page, but always at least one. */
-function fitting(records: readonly PagedRecord[], recordsMax: number): readonly PagedRecord[] {
-  let from = records.length;
-  for (let bytes = 0; from > 0 && records.length - from < recordsMax && bytes < pageBytesMax; from--) {
-    const { key, record } = records[from - 1] as PagedRecord;
-    bytes += key.length + (record?.length ?? 0);
-  }
-  return records.slice(from);
 }

@@ -4,19 +4,11 @@ import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { ClusterTime } from '../core/causality/cluster-time.ts';
 import { encodeRecord } from '../core/causality/record-codec.ts';
 import { partitionId, replicaId } from '../core/identity.ts';
-import { isInRange } from '../core/layout/key-range.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { unthrottled } from '../core/rate-limit/throttle.ts';
-import {
-  ReplicaError_Kind,
-  ScannedPartition,
-  ScannedRecord,
-  ScanPartition,
-} from '../gen/kindred/peer/v1/peer.ts';
-import type { CallOutcome } from '../peer-link/call-outcome.ts';
-import type { PeerLink } from '../peer-link/peer-link.ts';
+import { ReplicaError_Kind, ScanPartition } from '../gen/kindred/peer/v1/peer.ts';
 import type { StoredEntry } from '../storage/stores/record-store.ts';
-import { PeerPages, pageCalls } from './page-calls.ts';
+import { pageCalls } from './page-calls.ts';
 import { type PagesRequest, type PartitionPage, PartitionPages } from './partition-pages.ts';
 
 const request: PagesRequest = {
@@ -115,35 +107,6 @@ test('a full response can end between two partitions or within one', async () =>
     [5, undefined],
     [undefined],
   ]);
-});
-
-test('builds a descending page from a node that only supports ascending order', async () => {
-  const keys = [1, 2, 3, 4, 5, 6, 7];
-  const asked: number[] = [];
-  const link = (hashOf: (from: number) => number) => ({
-    peer: undefined,
-    call: (({ value }: { value: ScanPartition }, _ms: number, responded: (outcome: CallOutcome) => void) => {
-      const from = value.from[0] as number;
-      asked.push(from);
-      const rest = keys.filter((key) => isInRange(value, Uint8Array.of(key)));
-      const listed = rest
-        .slice(0, 3)
-        .map((key) => ScannedRecord.create({ key: Uint8Array.of(key), live: true }));
-      const through = rest.length > 3 ? (listed.at(-1)?.key ?? Uint8Array.of()) : Uint8Array.of();
-      const page = ScannedPartition.create({ records: listed, through, hash: Uint8Array.of(hashOf(from)) });
-      responded({ kind: 'reply', reply: { $case: 'scannedPartition', value: page } });
-    }) as PeerLink['call'],
-  });
-  const range = { from: Uint8Array.of(1), to: Uint8Array.of(7), reverse: true };
-  const read = async (hashOf: (from: number) => number, recordsMax: number): Promise<unknown> => {
-    const response = await new PeerPages(link(hashOf)).read({ ...request, range, recordsMax }, 1);
-    if (response.kind === 'failed') return response;
-    const [{ records, through, hash }] = response.pages as [PartitionPage];
-    return [records.map(({ key }) => key[0]), through?.[0], hash];
-  };
-  expect(await read(() => 65, 4)).toEqual([[6, 5, 4, 3], 3, 'A']);
-  expect(asked).toEqual([1, 3]);
-  expect(await read((from) => 64 + from, 9)).toEqual([[6, 5, 4, 3, 2, 1], undefined, undefined]);
 });
 
 test('a caller waits only for its own throttled pages, and a request whose deadline has passed is skipped', async () => {

@@ -61,9 +61,9 @@ export interface PartitionPage extends ListedPage<PagedRecord>, StatedResponse {
    * still queued for the disk, or if the tree is being built.
    */
   readonly hash: string | undefined;
-  /** Undefined if the page's range has no status records. */
-  readonly statusRecords?: StatusRecords | undefined;
-  /** Undefined if the replica has read nothing, or if its release doesn't report this. */
+  /** True if the replica has read a status record of transactions, which a page doesn't list. */
+  readonly hasStatusRecords?: boolean | undefined;
+  /** Undefined if the replica has read nothing. */
   readonly cost?: PageCost | undefined;
 }
 
@@ -72,16 +72,11 @@ export interface PageCost extends ReadAmount {
   readonly dead: number;
 }
 
-/** Whether a page skipped status records of transactions. It is `unknown` if the replica's release doesn't report them. */
-export type StatusRecords = 'found' | 'unknown';
-
 export type PageResponse = { readonly kind: 'page'; readonly page: PartitionPage } | FailedPage;
 
 export interface FailedPage {
   readonly kind: 'failed';
   readonly reason: ReplicaFailureReason;
-  /** The replica runs release 0.1.0, which has no scans. */
-  readonly isUnsupported?: boolean;
 }
 
 /** Reads pages from a replica. `mapVersion` is the version of the cluster map that the caller used to choose the replica. */
@@ -272,7 +267,7 @@ class PagesInProgress {
   #records: PagedRecord[] = [];
   /** The last key that was read. */
   #through: Uint8Array | undefined;
-  #statusRecords: StatusRecords | undefined;
+  #hasStatusRecords: true | undefined;
   #listedRecords = 0;
   #listedBytes = 0;
   readonly #request: Omit<PagesRequest, 'partitions'>;
@@ -313,12 +308,12 @@ class PagesInProgress {
       records: this.#records,
       through,
       hash,
-      statusRecords: this.#statusRecords,
+      hasStatusRecords: this.#hasStatusRecords,
       cost: this.#cost,
     });
     this.#cost = undefined;
     this.#records = [];
-    this.#statusRecords = undefined;
+    this.#hasStatusRecords = undefined;
     this.#through = undefined;
   }
 
@@ -341,7 +336,7 @@ class PagesInProgress {
     this.#cost.records++;
     this.#cost.bytes += bytes;
     if (read.kind !== 'absent' && isStatusKey(key)) {
-      this.#statusRecords = 'found';
+      this.#hasStatusRecords = true;
       if (read.kind === 'found') return;
     }
     const isLive = isLiveRead(read, this.#nowMicros);

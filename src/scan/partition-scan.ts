@@ -42,14 +42,7 @@ import { digestName64 } from '../env/xxhash.ts';
 import type { ReadAmount } from './caller-queues.ts';
 import { completeGroups, exportAdvice } from './core/export-replicas.ts';
 import { joinPages } from './core/joined-pages.ts';
-import type {
-  PageClient,
-  PageCost,
-  PagedRecord,
-  PageRequest,
-  PartitionPage,
-  StatusRecords,
-} from './partition-pages.ts';
+import type { PageClient, PageCost, PagedRecord, PageRequest, PartitionPage } from './partition-pages.ts';
 
 /** Limits a scan's reads to its caller's quota, and is told what they cost. */
 export interface PageMeter {
@@ -104,8 +97,8 @@ export interface ScannedContent<Read> {
   readonly recordsMax: () => number;
   /** True to return only one key from each key group. */
   readonly groups?: boolean | undefined;
-  /** Called for each page that has, or may have, status records. */
-  readonly onStatusRecords?: (report: StatusRecords) => void;
+  /** Called for each page that has status records. */
+  readonly onStatusRecords?: () => void;
   readonly witnesses?: ScanWitnesses | undefined;
   readonly replicas?: ReplicaMerge | undefined;
   readonly meter?: PageMeter | undefined;
@@ -146,8 +139,6 @@ export class PartitionScan<Read> {
   /** The replicas that have failed, least recent first. They are retried in that order, but only if too few other replicas are up. */
   readonly #failures = new Map<NodeId, ReplicaFailure['reason']>();
   readonly #failureCounts = new Map<NodeId, number>();
-  /** The replicas that failed because their release doesn't support scans. */
-  readonly #unsupported = new Set<NodeId>();
   /** The replicas whose latest page said that they may lack writes of this partition. */
   readonly #lacking = new Set<NodeId>();
   /** True once the Merkle roots have differed. Later parts skip the comparison, because the roots probably still differ. */
@@ -298,7 +289,6 @@ export class PartitionScan<Read> {
         if (isRepeated) this.#content.witnesses?.drop(replica, 'failed to list its keys');
         this.#failures.set(replica, response.reason);
         this.#failureCounts.set(replica, (this.#failureCounts.get(replica) ?? 0) + 1);
-        if (response.isUnsupported === true) this.#unsupported.add(replica);
       } else if (hasCorruptRecord(response.page) && !this.#failures.has(replica)) {
         // Prefer another replica. If no other replica is available, a later attempt accepts this replica's
         // page.
@@ -329,8 +319,7 @@ export class PartitionScan<Read> {
     const { withDeleted, read, onStatusRecords, replicas, meter } = this.#content;
     // As with a get, the caller pays for one replica.
     meter?.pageRead([first, ...others].map(costOf).reduce((a, b) => (b.bytes > a.bytes ? b : a)));
-    for (const { statusRecords } of [first, ...others])
-      if (statusRecords !== undefined) onStatusRecords?.(statusRecords);
+    if ([first, ...others].some((page) => page.hasStatusRecords === true)) onStatusRecords?.();
     const { records, through } = joinPages(first, others, orderOf(range));
     const found: (FoundKey<Read> | undefined)[] = [];
     const differing: { readonly at: number; readonly recordKey: Uint8Array }[] = [];
@@ -383,11 +372,6 @@ export class PartitionScan<Read> {
 
   #failure(owners: ScannedOwners): OperationError {
     const groups = this.#groupsOf(owners);
-    if (this.#unsupported.size > 0) {
-      const nodes = [...this.#unsupported].sort().join(', ');
-      const problem = `some replicas run an earlier release that doesn't support scans or backups: upgrade ${nodes}`;
-      return new OperationError({ kind: 'not-ready', problem });
-    }
     const failures = [...this.#failures].map(([node, reason]) => ({ node, reason }));
     const replicas = new Set(groups.flatMap(({ nodes }) => nodes));
     const isIntact = (node: NodeId): boolean => !this.#failures.has(node);
@@ -413,10 +397,8 @@ function bytesOf({ records }: PartitionPage): number {
   return records.reduce((sum, { key, record }) => sum + keyBytes + key.length + (record?.length ?? 0), 0);
 }
 
-/** If a replica's release doesn't report what it has read, only the listed records count. */
-function costOf(page: PartitionPage): PageCost {
-  const records = page.records.length;
-  return page.cost ?? { records, bytes: bytesOf(page) - records * keyBytes, dead: 0 };
+function costOf({ cost }: PartitionPage): PageCost {
+  return cost ?? { records: 0, bytes: 0, dead: 0 };
 }
 
 /** Computes the digest, which a replica omits when it sends the full record. */

@@ -10,12 +10,10 @@ import { PeerPages } from '../scan/page-calls.ts';
 import { type ScanBucket, scanRange } from '../scan/range-scan.ts';
 import { hasHadTransactions } from './past-transactions.ts';
 
-// A replica on release 0.4.0 reports `undefined`.
 test.each([
   [[false, false], false],
   [[false, true], true],
-  [[undefined, false], undefined],
-  [[undefined, true], true],
+  [[true, false], true],
 ])('replicas that differ and report %j yield %s', async (reports, expected) => {
   const nodes = reports.map((_, at) => nodeId(`n${at}`));
   const clients = reports.map((hasStatusRecords, at) => {

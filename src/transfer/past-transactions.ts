@@ -5,18 +5,17 @@
 
 import { OperationError } from '../core/failure.ts';
 import { statusKeyRange } from '../core/linearizable/status-key.ts';
-import type { StatusRecords } from '../scan/partition-pages.ts';
 import type { ReplicaMerge } from '../scan/partition-scan.ts';
 import { type ScanBucket, scanStart } from '../scan/range-scan.ts';
 
-/** Resolves with `undefined` if a replica's release can't tell, a partition is unavailable or the call is canceled. */
+/** Resolves with `undefined` if a partition is unavailable or the call is canceled. */
 export async function hasHadTransactions(
   scanBucket: ScanBucket,
   bucket: string,
   call: { readonly cancelled: boolean },
   replicas?: ReplicaMerge,
 ): Promise<boolean | undefined> {
-  const reports = new Set<StatusRecords>();
+  let isFound = false;
   const batches = scanBucket(
     bucket,
     { kind: 'level', level: 'linearizable' },
@@ -29,12 +28,14 @@ export async function hasHadTransactions(
       groups: true,
       replicas,
       read: async () => undefined,
-      onStatusRecords: (report) => reports.add(report),
+      onStatusRecords: () => {
+        isFound = true;
+      },
     },
   );
   try {
     for await (const _ of batches) {
-      if (reports.has('found')) return true;
+      if (isFound) return true;
       if (call.cancelled) return undefined;
     }
   } catch (error) {
@@ -42,5 +43,5 @@ export async function hasHadTransactions(
     if (error instanceof OperationError) return undefined;
     throw error;
   }
-  return reports.has('unknown') ? undefined : false;
+  return isFound;
 }

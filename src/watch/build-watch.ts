@@ -110,10 +110,7 @@ export function buildWatches(
       return (request) => pages.read(request, version);
     },
     flush: () => store.flush(),
-    repair: (peer, replication, keys) =>
-      keys === undefined
-        ? antiEntropy.compare({ peer, replication })
-        : antiEntropy.compareKeys(peer, replication, keys),
+    repair: (peer, replication, keys) => antiEntropy.compareKeys(peer, replication, keys),
   });
   const shares = new FollowedShares(self, shared.layout);
   const shown = showRecords(layout, node.records);

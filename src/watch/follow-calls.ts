@@ -5,7 +5,6 @@ import { MalformedError } from '../core/binary.ts';
 import type { ConsistencyLevel, Strength } from '../core/consistency-level.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import { isWithinKeyGroup, type RecordRange, rangeAfter } from '../core/layout/key-range.ts';
-import { bucketNameOf, recordKeysOf } from '../core/layout/record-key.ts';
 import { isStatusKey } from '../core/linearizable/status-key.ts';
 import type { PartitionStates } from '../core/partition-state.ts';
 import {
@@ -125,11 +124,10 @@ async function serveFollower(deps: FollowCallsDependencies, call: FollowChanges)
       return { ...response, ...read, log, entries: [...entries], knownUntil, others };
     }
     case FollowChanges_Step.STEP_SETTLE: {
-      const synced = call.onlyWatched === true ? keys : bucketOf(keys);
-      const waiting = deps.unfinished.beforePage({ ...share, range: rangeOf(synced) });
+      const waiting = deps.unfinished.beforePage({ ...share, range: rangeOf(keys) });
       const done =
         (waiting === undefined || (await waiting)) &&
-        (await settled.settle({ ...query, keys: synced }, untilMs, strengthOf(call)));
+        (await settled.settle(query, untilMs, strengthOf(call)));
       const kept = feed.logNamed(log);
       return kept === undefined ? lost : { ...response, log, done, end: kept.end };
     }
@@ -175,12 +173,6 @@ function keysOf({ from, to }: FollowChanges): WatchedKeys {
   return { kind: 'range', range };
 }
 
-/** Returns the keys of all watches that may be waiting for an earlier release's STEP_SETTLE. */
-function bucketOf(keys: WatchedKeys): WatchedKeys {
-  if (keys.kind === 'key' || isWithinKeyGroup(keys.range)) return keys;
-  return { kind: 'range', range: recordKeysOf(bucketNameOf(keys.range.from)) };
-}
-
 interface ListPosition {
   /** The listing resumes at this partition, or at the next watched partition if this one isn't watched. */
   readonly partition: number;
@@ -209,12 +201,12 @@ const skippedWeight = 4;
 async function listFromDirectory(
   { feed, directories, shown }: FollowCallsDependencies,
   query: ChangesQuery,
-  { partition, after, omitsDeleted }: FollowChanges,
+  { partition, after }: FollowChanges,
 ): Promise<RecordPage | undefined> {
   const { keys, share } = query;
   const log = feed.logOf(query);
   const isFirstPage = partition === 0 && after.length === 0;
-  if (log === undefined || omitsDeleted !== true || !isFirstPage) return undefined;
+  if (log === undefined || !isFirstPage) return undefined;
   if (keys.kind === 'key' || isWithinKeyGroup(keys.range)) return undefined;
   const recordKeys = await directories.keysIn(keys.range, share, log, pieceBytes / entryBytes);
   if (recordKeys === undefined) return undefined;
@@ -234,7 +226,7 @@ async function listFromDirectory(
 async function listRecords(
   { records, shown }: FollowCallsDependencies,
   { keys, share }: ChangesQuery,
-  { partition: from, after, omitsDeleted }: FollowChanges,
+  { partition: from, after }: FollowChanges,
 ): Promise<RecordPage> {
   if (keys.kind === 'key') {
     const { recordKey } = keys;
@@ -256,7 +248,7 @@ async function listRecords(
     for await (const blocks of records.blocksWithin(group, range, entriesExpected))
       for (const block of blocks)
         for (const [recordKey, read] of block.entries) {
-          const isDeleted = omitsDeleted === true && read.kind === 'found' && isTombstone(read.record);
+          const isDeleted = read.kind === 'found' && isTombstone(read.record);
           if (isDeleted) skippedBytes += recordKey.length + read.record.length;
           // Read the record again, because it may have changed since the iteration started.
           const record = isDeleted || isStatusKey(recordKey) ? 'skipped' : shown(recordKey);

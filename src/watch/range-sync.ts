@@ -33,11 +33,11 @@ export interface RangeSyncDependencies extends Pick<NodeContext, 'self' | 'env' 
   readonly pagesOf: (node: NodeId) => ReadPages;
   /** Flushes all queued writes to the disk. Rejects with EngineError. */
   readonly flush: () => Promise<void>;
-  /** Repairs the given keys with a peer, or all shared partitions, and then makes the peer flush. Rejects with EngineError. */
+  /** Repairs the given keys with a peer, and then makes the peer flush. Rejects with EngineError. */
   readonly repair: (
     node: NodeId,
     ownerClass: OwnerClass,
-    keys: readonly Uint8Array[] | undefined,
+    keys: readonly Uint8Array[],
   ) => Promise<ExchangeOutcome>;
 }
 
@@ -163,16 +163,11 @@ async function syncWithPeer(
   if (process === undefined) return 'failed';
   let isPeerReliable = true;
   let hasLeftKeys = false;
-  let hasScans = true;
   let cost = 0;
   // A shared sync reads only a few pages, so it must not queue behind ranges of any size.
   const caller = ranges.length > 1 ? 'shared watches' : 'large watches';
   for await (const found of differingKeys(pagesOf(self), retried(pagesOf(node)), compared, caller)) {
-    if (found.kind === 'failed') {
-      if (found.isUnsupported !== true) return 'failed';
-      hasScans = false;
-      break;
-    }
+    if (found.kind === 'failed') return 'failed';
     isPeerReliable = found.isReliable;
     const keys = found.keys.filter((key) => ranges.some(({ range }) => isInRange(range, key)));
     cost += found.compared + repairWeight * keys.length;
@@ -188,7 +183,7 @@ async function syncWithPeer(
     if (hasLeftKeys && !mayLeaveKeys) return 'unrepairable';
   }
   // The peer must flush what its pages have shown. If it has restarted since, it may have lost that data.
-  const ended = await repair(node, ownerClass, hasScans ? [] : undefined);
+  const ended = await repair(node, ownerClass, []);
   if (ended.kind !== 'equal' || !isSameProcess(ended.process, process)) return 'failed';
   if (hasLeftKeys)
     log.warn(

@@ -9,7 +9,7 @@ import type { ReplicaResponse, WatchDependencies } from './watcher.ts';
 
 /** The reason that a `WatchRound` ended, if a replica caused it. */
 export interface RoundEnd {
-  /** A node that rejected a request as invalid, as a release without watches does. */
+  /** A node that rejected a request as invalid. */
   readonly unable?: NodeId;
   /** A node whose store started empty. */
   readonly syncing?: NodeId;

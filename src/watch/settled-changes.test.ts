@@ -40,11 +40,10 @@ function replicas(names = 'n1 n2 n3') {
     generation: 1,
     stalled: '',
     unrepairable: '',
-    hasScans: true,
     hasTrees: true,
     isThrottled: false,
   };
-  const seen = { flushed: [] as string[], listed: 0, calls: 0, warnings: 0, repairs: 0, exchanges: 0 };
+  const seen = { flushed: [] as string[], listed: 0, calls: 0, warnings: 0, repairs: 0 };
   const layout = {
     get version() {
       return state.version;
@@ -64,7 +63,6 @@ function replicas(names = 'n1 n2 n3') {
   ): Promise<PagesResponse> => {
     if (node !== self) seen.calls++;
     await (state.stalled.includes(node) ? new Promise(() => {}) : sleep(env.timers, 10));
-    if (node !== self && !state.hasScans) return { kind: 'failed', reason: 'rejected', isUnsupported: true };
     const pages: PartitionPage[] = [];
     for (const partition of partitions) {
       const all = [...storeOf(node)].sort().filter((name) => partitionOf(bytes(name)) === partition);
@@ -105,8 +103,7 @@ function replicas(names = 'n1 n2 n3') {
       seen.repairs++;
       await sleep(env.timers, 10 + (keys?.length ?? 0));
       seen.repairs--;
-      if (keys === undefined) seen.exchanges++;
-      if (keys?.length === 0) seen.flushed.push(node);
+      if (keys.length === 0) seen.flushed.push(node);
       const repaired = (keys ?? []).map(nameOf).filter((name) => name !== state.unrepairable);
       for (const name of repaired) for (const each of [self, node]) storeOf(each).add(name);
       if (repaired.length < (keys?.length ?? 0)) return { kind: 'looked' };
@@ -276,14 +273,6 @@ test('a pending sync responds when the node stops and drops its log', async () =
   await until(() => watched.calls === 1);
   expect(watched.isSynced).toBe(false);
   expect(watched.syncedAtMs).toBeLessThan(1_000);
-});
-
-test('a peer without scans is synced by a full exchange', async () => {
-  const { state, seen, watch, until } = replicas();
-  state.hasScans = false;
-  const watched = watch(prefix('a/'));
-  await until(() => watched.isSynced);
-  expect(seen.exchanges).toBe(1);
 });
 
 const regions = 'e1 u1 u2 u3 e2 e3';

@@ -56,8 +56,6 @@ export interface SubscriptionDependencies extends WatchDependencies {
 
 /** The first nonzero long-poll timeout. Short polls give new watches their failover positions sooner. */
 const waitMsFirst = 250;
-/** Release 0.4.0 also sends the records, so a subscription can fall behind on the writes to keys that no member watches. */
-const changesBehindMax = 10_000;
 
 export class Subscription {
   readonly #deps: SubscriptionDependencies;
@@ -118,12 +116,10 @@ export class Subscription {
         else this.#close((member) => member.subscriber.end(outcome.why));
         return;
       }
-      const { entries, position, end, unchangedTo } = outcome.value;
+      const { position, end } = outcome.value;
       const hasMatched = this.#dispatch(outcome.value, version);
-      if (unchangedTo === undefined && entries.length > 0 && end - position > changesBehindMax)
-        this.#close((member) => member.dismiss());
       // The pause gathers unwatched writes into larger batches.
-      else if (!hasMatched && position >= end) await sleep(env.timers, pauseMs());
+      if (!hasMatched && position >= end) await sleep(env.timers, pauseMs());
     }
   }
 

@@ -12,6 +12,7 @@ import type { Strength } from '../core/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
 import { sleep } from '../env/async.ts';
 import { type FollowChanges, FollowChanges_Step, type FollowedChanges } from '../gen/kindred/peer/v1/peer.ts';
+import { listFields, settleFields } from '../previous-release/expected-fields.ts';
 import { batchBytesOf } from './change-feed.ts';
 import { laterPlaces, placesOfOthers, stillAhead } from './core/moved-watch.ts';
 import type { NameRange } from './core/range-index.ts';
@@ -251,7 +252,7 @@ export class WatchRound implements FollowingRound, PolledWatch {
     // Only a few calls for single keys run at once, so a key that can't be synced must not keep its call open.
     const { isKey, strength, hub, watcher } = this.watch;
     const { region, quorum } = quorumMessage(strength);
-    const details = { region, quorum, waitMs: isKey ? 0 : waitMs, onlyWatched: true };
+    const details = { region, quorum, waitMs: isKey ? 0 : waitMs, ...settleFields };
     for (let retryMs = retryMsMin; !this.#isOver; retryMs = Math.min(retryMsMax, 2 * retryMs)) {
       const kind = isKey ? 'key-sync' : 'start';
       const response = await this.#ask(
@@ -274,7 +275,7 @@ export class WatchRound implements FollowingRound, PolledWatch {
     let pausedMs = 0;
     while (!this.#isOver && !page.done) {
       let pauseMs = 0;
-      const details = { partition: page.partition, after: page.after, omitsDeleted: true };
+      const details = { partition: page.partition, after: page.after, ...listFields };
       await watcher.transfer({
         read: () => this.#ask(replica, kind, FollowChanges_Step.STEP_LIST, details),
         bytesOf: batchBytesOf,

@@ -231,7 +231,6 @@ test('reports no gap if only the subscription has lost its position', async () =
       replicas: [['n1']],
       response: (_, { step, position, omitsRecords }) => {
         if (step !== Step.STEP_READ) return undefined;
-        // Release 0.4.0 does this if it has collected the tombstone of any key in the subscription's range.
         if (omitsRecords === true) return polls++ === 0 ? { lost: true } : undefined;
         return polls > 0 && position === 0 ? { position: 1, end: 1, entries: [entry('a')] } : { position };
       },

@@ -21,7 +21,7 @@ import { type RunningWatch, WatchRound } from './watch-round.ts';
 import type { Watcher, WatchRequest } from './watcher.ts';
 
 const pauseMs = 100;
-/** How long to skip a node that has rejected a request. It may be upgraded, or the cause may pass. */
+/** How long to skip a node that has rejected a request. The cause may pass. */
 const unableMs = 10_000;
 
 /** What a watch has learned about a replica that it couldn't follow. */

@@ -42,7 +42,7 @@ export type ReplicaResponse =
   | { readonly kind: 'unanswered' }
   /** The node's store started empty, and serves no reads of the bucket yet. */
   | { readonly kind: 'syncing' }
-  /** The node rejected the request as invalid, as a release without watches does. */
+  /** The node rejected the request as invalid, for example because it doesn't know the bucket yet. */
   | { readonly kind: 'unable' };
 
 export interface WatchDependencies extends Pick<NodeContext, 'self' | 'env'> {

@@ -11,7 +11,7 @@ const entryBytesMax = 4 * 1024;
 const incomplete = '*';
 /**
  * The last line of such an entry holds further claims in short form, followed by a semicolon if it has all of them. Each is a hash of the
- * name and the claim's negative exponent, both in base 36. Releases up to 0.5.0 ignore this line, and assume an equal share.
+ * name and the claim's negative exponent, both in base 36.
  */
 const shortClaims = /^#([0-9a-z]*)(;?)\*$/m;
 const hashLength = 6;
@@ -76,7 +76,7 @@ export function encodeClaims(claims: readonly (readonly [quota: string, claim: n
   return text;
 }
 
-/** A member without an entry runs an older release, or hasn't been heard from. It may be using an equal share of any quota. */
+/** A member without an entry hasn't been heard from. It may be using an equal share of any quota. */
 export function decodeClaims(text: string = incomplete): Claims {
   const lines = [...text.matchAll(/^(.+) 1\/([1-9]\d*)$/gm)];
   const byName = new Map(lines.map(([, quota, parts]) => [quota as string, 1 / Number(parts)]));

@@ -6,7 +6,7 @@
  * 2. The first update that has seen the deletion sets the expiry, as if it had created the value.
  *
  * The state's header has no room for another flag, so a *marker* records the `setAt` of the latest provisional expiry. Like the floor in
- * removed-counters.ts, it is a removed counter under a name that clients can't use. Every release merges it and never shows it.
+ * removed-counters.ts, it is a removed counter under a name that clients can't use. Replicas merge it and never show it.
  */
 
 import type { Actor } from '../causality/clocks.ts';

@@ -114,7 +114,7 @@ export function changeFields(fields: Fields, change: Change, write: Write): Fiel
 
 /**
  * A write supersedes a field's earlier dots, except that a counter keeps the first dot of each actor. A delete uses those dots to
- * tell a changed counter from a new one. That fails if a concurrent removal or an earlier release has dropped them.
+ * tell a changed counter from a new one. That fails if a concurrent removal has dropped them, or if a stored counter never had them.
  */
 function dotsAfter(field: Field, dot: Dot): DotStore {
   if (!isCounter(field)) return [dot];

@@ -2,8 +2,7 @@
  * Reclaiming drops the contents of an expired state, and keeps its record's clock. A merge would take that for a removal, so a *marker*
  * records the `changedAt` of the reclaimed state. Any later write advances `changedAt`, which makes the marker obsolete.
  *
- * Like the marker in ended-lifetime.ts, it is a removed counter under a name that clients can't use, so it needs no storage format.
- * Release 0.7.0 keeps it in merges, but still takes the state for deleted.
+ * Like the marker in ended-lifetime.ts, it is a removed counter under a name that clients can't use.
  */
 
 import { type Actor, covers, type VectorClock } from '../causality/clocks.ts';

@@ -5,8 +5,8 @@
  * again, the old row would win the merge and hide the new increments. A state that drops rows therefore keeps a *floor*: the highest
  * count that it has dropped for each actor. The actor's new rows start at that count, so they win over all of its dropped rows.
  *
- * The floor is stored as a removed counter under an empty name, which clients can't use. Releases up to 0.4.0 merge it like any other
- * removed counter, and never show it. They don't drop rows, so no replica starts to drop them while such a release is a member.
+ * The floor is stored as a removed counter under an empty name, which clients can't use. Replicas merge it like any other removed
+ * counter, and never show it.
  */
 
 import { type Actor, compareActors, counterOf, covers, type VectorClock } from '../causality/clocks.ts';

@@ -9,7 +9,7 @@ export interface StateExpiry {
   /**
    * When the expiry was set. An initial expiry uses the wall clock, because merges compare it with another
    * state's `expiresAt`. Any other expiry uses the hybrid clock, so that clock skew can't reorder touches.
-   * Releases up to 0.3.0 used the hybrid clock for both.
+   * A stored initial expiry may still have a time from the hybrid clock.
    */
   readonly setAt: number;
   /** Microseconds since 1970, or `undefined` if the state never expires. */

@@ -76,7 +76,7 @@ test('rejects a removed bucket that returns with another replication factor, bec
   });
 });
 
-test('rejects a conflict policy with another record format, unless an earlier release has stored none', () => {
+test('rejects a conflict policy with another record format, unless the stored layout has none', () => {
   const under = (policy: string): Ownership => ({
     ...layout(four, { carts: 2 }),
     policies: new Map([['carts', policy]]),

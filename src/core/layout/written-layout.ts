@@ -26,7 +26,7 @@ export interface Ownership {
   readonly partitions: number;
   /** The copies of each bucket. Includes removed buckets, because their data is still on disk. */
   readonly copies: ReadonlyMap<string, Copies>;
-  /** The conflict policy of each bucket. Releases before 0.6.0 stored none, and ignore them. */
+  /** The conflict policy of each bucket. A stored layout may have none. */
   readonly policies: ReadonlyMap<string, string>;
 }
 
@@ -58,8 +58,8 @@ export function ownershipOf(layout: Layout, buckets: Iterable<Bucket>): Ownershi
 }
 
 /**
- * Decides whether data written under the layout `written` may be served. `written` is undefined if the store is new or was created
- * by an earlier release.
+ * Decides whether data written under the layout `written` may be served. `written` is undefined if the store has never
+ * recorded one.
  */
 export function decideLayout(written: string | undefined, now: Ownership, hash: Hash64): LayoutDecision {
   if (written === undefined) return { kind: 'serve', remember: textOf(now) };

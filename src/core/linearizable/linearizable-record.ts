@@ -55,7 +55,7 @@ export interface Intent {
   readonly attempt: Attempt;
   /** The version number of the write that locked the key. It becomes the revision of the staged value. */
   readonly stamp: number;
-  /** Undefined if a check has failed or the mutation was rejected. Release 0.4.0 also locks keys that it only checks or reads. */
+  /** Undefined if a check has failed or the mutation was rejected. A stored intent may also lock a key that was only checked or read. */
   readonly staged: StagedValue | undefined;
 }
 

@@ -69,7 +69,7 @@ test.for([
   ['overlapping gaps', [lacks(gap(1, 4)), lacks(gap(3, 5))], 'unknown'],
   ['an overlap from before the retry window', [lacks(gap(1, 4, true)), lacks(gap(3, 5))], 'unseen-recently'],
   ['an acceptor that is far behind', [{ ...lacks(), record: written(1) }], 'unknown'],
-  ['an acceptor from an earlier release', [lacks(gap(1, 4)), { record }], 'unseen'],
+  ['an acceptor that shows no history', [lacks(gap(1, 4)), { record }], 'unknown'],
   ['an entry after a gap', [has(gap(1, 2))], 'applied'],
   ['an entry that may have been discarded', [has(gap(5, 5, true))], 'unknown'],
 ] as const)('recalls a request with %s', ([, shown, kind]) => {

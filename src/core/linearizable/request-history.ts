@@ -67,10 +67,7 @@ export interface OwnHistory {
 /** The result of a history lookup, and the record that the acceptor held at the time of the lookup. */
 export interface ShownHistory {
   readonly record: LinearizableRecord | undefined;
-  /**
-   * Undefined if the acceptor runs a release before 0.4.0. Such an acceptor counts as having no gaps, so that
-   * retries keep working.
-   */
+  /** An acceptor that shows no history rules out no request. */
   readonly history?: HistoryLookup | undefined;
 }
 
@@ -140,13 +137,13 @@ export function recallRequest(
 ): RecalledRequest {
   let uncovered = [gapOf(0, state.forgotten)];
   let isInDoubt = false;
-  for (const { record, history } of shown) {
+  for (const { record, history = unreadableHistory } of shown) {
     // The acceptor may be behind. Add the entries and the gap that it would record if it received `state`
     // now.
     const { evicted, gap } = historyChange(record, state, requestsMax);
-    const recorded = history?.gaps ?? [];
+    const recorded = history.gaps;
     const gaps = gap === undefined ? recorded : [...recorded, gap];
-    const found = requestWithId(evicted, mark.id) ?? history?.found;
+    const found = requestWithId(evicted, mark.id) ?? history.found;
     if (found !== undefined) {
       const { stamp, body } = found;
       // A leader builds on all its own writes, so nothing from its ballot has been discarded.

@@ -9,10 +9,7 @@
 
 import { roundMax, roundOf, stampOf, stampsPerRound } from '../cluster-map/stamp.ts';
 
-/**
- * The clock-based bound is the number of minutes since January 1, 2026. All releases must agree on it. Release 0.2.0 rejects
- * contexts with ballots above 2^22, but the bound doesn't reach that value until the end of 2033.
- */
+/** The clock-based bound is the number of minutes since January 1, 2026. All releases must agree on it. */
 const originMicros = Date.UTC(2026, 0, 1) * 1_000;
 const microsPerBallot = 60_000_000;
 /**

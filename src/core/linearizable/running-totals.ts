@@ -3,8 +3,7 @@
  * hasn't counted yet. A late or duplicate message therefore has no effect, however much time has passed.
  *
  * The totals are stored next to the counter in a hidden register, which has an empty last path element and is
- * marked as removed. Earlier releases drop this register when they next update the key. The clients' updates
- * then fail, and the clients must register again.
+ * marked as removed. If the register is missing, the clients' updates fail, and the clients must register again.
  *
  * Each client has a 24-byte row: u64 writer, u64 sequence, i64 total. The most recently used row is last. This format must not
  * change.

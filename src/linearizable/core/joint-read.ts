@@ -24,7 +24,7 @@ export function areMajority(groups: AcceptorGroups, own: number, peer: number): 
 
 /**
  * Returns the states of `count` keys, or `undefined` if they need another kind of read. The generator resumes with one state for each
- * key, once those states are on disk. The list is shorter if a step fails, or if the peer runs release 0.5.0.
+ * key, once those states are on disk. The list is shorter if a step fails.
  */
 export function* readJointly(
   count: number,

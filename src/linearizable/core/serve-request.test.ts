@@ -137,7 +137,7 @@ test.each([
   ['uses the age of an acceptor that has the same value', {}, 60_000, false],
   ['ignores the age of an acceptor that missed a renewal', { writtenAt: hour - second }, 60_000, true],
   ['ignores the age of another revision', { revision: 1 }, 60_000, true],
-  ['keeps its own age if an older release reports none', {}, undefined, true],
+  ['keeps its own age if the acceptor reports none', {}, undefined, true],
 ])('a leader %s', (_name, difference, ageMs, isAlive) => {
   const own = { ...found, stamp: stampOf(2, 0), writtenAt: hour, expiresAt: hour + 60 * second };
   const other = { ...shownBy(2, { ...own, stamp: found.stamp, ...difference }), ageMs };

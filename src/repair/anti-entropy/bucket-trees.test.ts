@@ -3,7 +3,6 @@ import { expect, test, vi } from 'vitest';
 import { ControlledEngine } from '../../../test/support/fakes/controlled-engine.ts';
 import {
   partitions,
-  peers,
   placeOf,
   settledLayout,
   type TreeLayout,
@@ -17,12 +16,10 @@ import { leavesPerPartition } from '../../core/merkle-tree.ts';
 import { loadHash64 } from '../../env/xxhash.ts';
 import type { RecordPlace } from '../../replica/record-cache.ts';
 import { sealValue } from '../../storage/value-envelope.ts';
-import { BucketTrees } from './bucket-trees.ts';
 
 const hash64 = await loadHash64();
 const synced = { sync: true };
 const everything = Array.from({ length: partitions }, (_, id) => partitionId(id));
-const [peer] = peers as [(typeof peers)[number]];
 const [one, two, three] = [stableOwnerClass(1), stableOwnerClass(2), stableOwnerClass(3)];
 
 function placeIn(bucket: string, key = 0): RecordPlace {
@@ -67,21 +64,6 @@ async function expectTrue(node: TreeNode): Promise<void> {
   await node.rest();
   expect(node.leaves()).toEqual(await node.leavesOnDisk());
   expect([node.repaired, node.errors]).toEqual([[], []]);
-}
-
-/** Replaces the saved trees with ones in the format of releases up to 0.7. */
-async function saveInFirstFormat(node: TreeNode, layout: TreeLayout): Promise<void> {
-  await node.trees.stop();
-  const { rules } = new BucketTrees(layout.buckets, hash64);
-  for (const partition of everything) {
-    const trees = node.trees.ownerClasses.flatMap((ownerClass) => [
-      Buffer.alloc(leavesPerPartition / 8, 0xff),
-      node.trees.hashes(peer, stableOwnerClass(ownerClass), 'held', 3, [partition]) as Uint8Array,
-    ]);
-    const key = Uint8Array.of(4, 0, partition);
-    const payload = Buffer.concat([Uint8Array.of(1, ...rules, 0, node.trees.ownerClasses.length), ...trees]);
-    await node.commit.write({ kind: 'put', key, value: sealValue(crc32, key, payload) }, synced);
-  }
 }
 
 test.each([
@@ -197,31 +179,14 @@ test.each<[string, (node: TreeNode, layout: TreeLayout) => Promise<TreeNode | un
   await expectTrue(node);
 });
 
-test('uses the trees of an earlier release at once, and counts their records in the background', async () => {
+test('rebuilds the trees that are saved in an unknown format', async () => {
   const { node, layout } = await filledNode();
-  await saveInFirstFormat(node, layout);
+  await node.trees.stop();
+  for (const partition of everything) {
+    const key = Uint8Array.of(4, 0, partition);
+    await node.commit.write({ kind: 'put', key, value: sealValue(crc32, key, Uint8Array.of(1, 0)) }, synced);
+  }
   const next = await TreeNode.open(node.engine, { layout });
+  await expectTrue(next);
   expect(next.leaves()).toEqual(node.leaves());
-  await expectTrue(next);
-  const last = await restarted(next, layout);
-  layout.buckets.set('new', three);
-  last.trees.layoutChanged();
-  expect(last.trees.progress).toMatchObject({ unbuilt: 0, waiting: 0, stored: partitions });
-});
-
-test('does not assume that a new bucket is empty in the trees of an earlier release', async () => {
-  const { node, layout } = await filledNode();
-  await node.put(placeIn('early'), 'value', synced);
-  await saveInFirstFormat(node, layout);
-  const next = await TreeNode.open(node.engine, { layout });
-  layout.buckets.set('early', three);
-  next.trees.layoutChanged();
-  await expectTrue(next);
-});
-
-test('ignores the trees that an earlier release saved for other buckets', async () => {
-  const { node, layout } = await filledNode();
-  await saveInFirstFormat(node, layout);
-  layout.buckets.set('other', two);
-  await expectTrue(await TreeNode.open(node.engine, { layout }));
 });

@@ -8,13 +8,10 @@
 
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
-import type { Hash64 } from '../../core/layout/token.ts';
 
 export class BucketTrees {
   /** The owner class of each tree. */
   readonly ownerClasses: readonly OwnerClass[];
-  /** An 8-byte digest of the buckets' owner classes. Releases up to 0.7 saved it with the trees, instead of the record counts. */
-  readonly rules: Uint8Array;
   /** The deleted buckets that are still in a tree. */
   readonly dropping: readonly string[];
   /** A snapshot of each bucket's owner class. */
@@ -24,7 +21,6 @@ export class BucketTrees {
   /** `deleted` has the last owner class of each bucket whose records are being dropped. */
   constructor(
     buckets: ReadonlyMap<string, OwnerClass>,
-    hash64: Hash64,
     deleted: ReadonlyMap<string, OwnerClass> = new Map(),
   ) {
     this.ownerClasses = [...new Set(buckets.values())].sort((a, b) => a - b);
@@ -32,12 +28,6 @@ export class BucketTrees {
     const dropping = [...deleted].filter(([, ownerClass]) => this.#treeOf.has(ownerClass));
     this.dropping = dropping.map(([name]) => name);
     this.#classOf = new Map([...dropping, ...buckets]);
-    const sorted = [...buckets].map(([name, ownerClass]) => `${name} ${ownerClass}\n`).sort();
-    const { high, low } = hash64(new TextEncoder().encode(sorted.join('')));
-    this.rules = new Uint8Array(8);
-    const view = new DataView(this.rules.buffer);
-    view.setUint32(0, high);
-    view.setUint32(4, low);
   }
 
   /** Returns the tree of an owner class, or `undefined` if no bucket uses the class. */

@@ -37,8 +37,6 @@ export interface HeldPartition {
   slot: number;
   /** True if the trees were built from all of the partition's records, and have been updated with every change since. */
   built: boolean;
-  /** True if the partition's record counts are known. Releases up to 0.7 saved the trees without them. */
-  counted: boolean;
   /** True if the trees have been saved to disk, or are queued to be saved. */
   stored: boolean;
   /** The number of periodic idle checks that had run when the partition last changed. */
@@ -61,7 +59,7 @@ export function cancelRebuild(held: HeldPartition): void {
 export type HeldPartitionsDependencies = Pick<NodeContext, 'self' | 'layout'>;
 
 export class HeldPartitions {
-  /** Valid for the partitions that are both `built` and `counted`. */
+  /** Valid for the partitions that are `built`. */
   readonly counts: RecordCounts;
   readonly #deps: HeldPartitionsDependencies;
   #buckets: BucketTrees;
@@ -80,7 +78,7 @@ export class HeldPartitions {
   constructor(dependencies: HeldPartitionsDependencies, partitions: number) {
     this.counts = new RecordCounts(partitions);
     this.#deps = dependencies;
-    this.#buckets = new BucketTrees(new Map(), dependencies.layout.hash64);
+    this.#buckets = new BucketTrees(new Map());
     this.follow();
   }
 
@@ -131,18 +129,13 @@ export class HeldPartitions {
   /** Returns false only if the partition is known to have no stored or pending record in the bucket. */
   mayHave(partition: PartitionId, bucket: string): boolean {
     const held = this.#byId[partition];
-    return held === undefined || !held.built || !held.counted || this.counts.of(bucket, partition) !== 0;
+    return held === undefined || !held.built || this.counts.of(bucket, partition) !== 0;
   }
 
-  /** Marks a partition's trees as complete, first overwriting them with `trees` if given. `counts` is `undefined` if unknown. */
-  complete(
-    held: HeldPartition,
-    counts: PartitionCounts | undefined,
-    trees: readonly PartitionTree[] = held.trees,
-  ): void {
+  /** Marks a partition's trees as complete, first overwriting them with `trees` if given. */
+  complete(held: HeldPartition, counts: PartitionCounts, trees: readonly PartitionTree[] = held.trees): void {
     if (trees !== held.trees) for (const [at, tree] of trees.entries()) held.trees[at]?.assign(tree);
-    this.counts.assign(held.id, counts ?? new Map());
-    held.counted = counts !== undefined;
+    this.counts.assign(held.id, counts);
     if (!held.built)
       for (const tree of held.replicaIn) this.#incomplete[tree] = (this.#incomplete[tree] as number) - 1;
     held.built = true;
@@ -178,11 +171,15 @@ export class HeldPartitions {
 
   /** Completes a partition with its saved trees. Returns false if they assign any record to a different tree than this map does. */
   load(held: HeldPartition, { trees, buckets }: StoredTrees): boolean {
-    if (buckets?.some(({ name, ownerClass }) => ownerClass !== this.#buckets.classOf(name))) return false;
-    const indexes = buckets === undefined ? [...held.trees.keys()] : this.#treesWith(buckets);
+    if (
+      buckets === undefined ||
+      buckets.some(({ name, ownerClass }) => ownerClass !== this.#buckets.classOf(name))
+    )
+      return false;
+    const indexes = this.#treesWith(buckets);
     if (trees?.length !== indexes.length) return false;
     for (const [at, tree] of trees.entries()) held.trees[indexes[at] as number]?.assign(tree);
-    this.complete(held, buckets && new Map(buckets.map(({ name, records }) => [name, records])));
+    this.complete(held, new Map(buckets.map(({ name, records }) => [name, records])));
     return true;
   }
 
@@ -221,7 +218,7 @@ export class HeldPartitions {
       const ownerClass = buckets.classOf(name);
       if (!isGone && ownerClass !== undefined) deleted.set(name, ownerClass);
     }
-    this.#buckets = new BucketTrees(layout.classes, layout.hash64, deleted);
+    this.#buckets = new BucketTrees(layout.classes, deleted);
     this.#lists = this.#buckets.ownerClasses.map((ownerClass) => layout.heldPartitions(ownerClass, self));
     this.#shared.clear();
     const areTreesSame = isDeepStrictEqual(this.#buckets.ownerClasses, buckets.ownerClasses);
@@ -318,7 +315,6 @@ function emptyPartition(id: PartitionId): HeldPartition {
     trees: [],
     slot: 0,
     built: false,
-    counted: false,
     stored: false,
     // The check counter starts at 0, so -1 makes a partition that is never written count as idle from the start.
     changedAt: -1,

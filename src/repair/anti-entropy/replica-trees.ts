@@ -76,8 +76,6 @@ export class ReplicaTrees implements BackgroundService {
   readonly #held: HeldPartitions;
   readonly #rebuildDeps: TreeRebuildDependencies;
   readonly #queue = new Map<PartitionId, PromiseWithResolvers<void>>();
-  /** The partitions whose saved trees had no record counts. They are reread whenever the queue is empty. */
-  readonly #uncounted: PartitionId[] = [];
   #turnTimer: Timer | undefined;
   #storeTimer: Timer | undefined;
   #working: Promise<void> | undefined;
@@ -106,7 +104,7 @@ export class ReplicaTrees implements BackgroundService {
     return {
       partitions: all.length,
       unbuilt: all.filter(({ built }) => !built).length,
-      waiting: this.#queue.size + this.#uncounted.length + (this.#reading ? 1 : 0),
+      waiting: this.#queue.size + (this.#reading ? 1 : 0),
       stored: all.filter(({ stored }) => stored).length,
       ...this.#totals,
     };
@@ -116,13 +114,12 @@ export class ReplicaTrees implements BackgroundService {
   async open(): Promise<void> {
     const useless: PartitionId[] = [];
     const partitions = this.#held;
-    for await (const saved of this.#deps.store.entries(partitions.buckets.rules)) {
+    for await (const saved of this.#deps.store.entries()) {
       const held = partitions.of(saved.partition);
       if (held === undefined || !partitions.load(held, saved)) {
         useless.push(saved.partition);
         continue;
       }
-      if (!held.counted) this.#uncounted.push(held.id);
       held.stored = true;
       held.unsynced = false;
     }
@@ -139,7 +136,6 @@ export class ReplicaTrees implements BackgroundService {
     // Start at a random partition, so that even a node that restarts daily eventually covers all of them.
     this.#nextRound = Math.floor(env.random.fraction() * this.#held.all.length);
     this.#readIncomplete();
-    if (this.#uncounted.length > 0) this.#working ??= this.#work();
     this.#storeTimer = env.timers.every(this.#options.storeEveryMs, () => {
       this.#polls++;
       // Fault injection. This is safe because any partition may be reread at any time.
@@ -389,8 +385,6 @@ export class ReplicaTrees implements BackgroundService {
         keysRead = this.#totals.keysRead;
         await yieldToEventLoop(env.timers);
       }
-      const uncounted = this.#queue.size === 0 ? this.#uncounted.pop() : undefined;
-      if (uncounted !== undefined) this.#enqueue(uncounted);
       const [next] = this.#queue;
       if (next === undefined) {
         this.#working = undefined;
@@ -433,10 +427,7 @@ export class ReplicaTrees implements BackgroundService {
     const { trees } = rebuild;
     const counts = new Map([...rebuild.counts].filter(([, records]) => records !== 0));
     const isWrong = held.built && held.trees.some((tree, at) => !tree.equals(trees[at] as PartitionTree));
-    if (
-      held.stored &&
-      (isWrong || !held.counted || !isDeepStrictEqual(counts, this.#held.counts.in(held.id)))
-    )
+    if (held.stored && (isWrong || !isDeepStrictEqual(counts, this.#held.counts.in(held.id))))
       this.#forget(held);
     this.#held.complete(held, counts, trees);
     if (!isWrong) return;

@@ -42,5 +42,5 @@ export async function storeQuiet(
  * must also be idle, which means that `changedAt` is at most `poll`.
  */
 function isQuiet(held: HeldPartition, poll: number): boolean {
-  return held.built && held.counted && !held.stored && held.changedAt <= poll && held.emptying === undefined;
+  return held.built && !held.stored && held.changedAt <= poll && held.emptying === undefined;
 }

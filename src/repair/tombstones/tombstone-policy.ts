@@ -334,7 +334,7 @@ export class TombstonePolicy {
   #times(place: CheckedPlace, digest: Uint8Array): TombstoneTimes & ReplicasCompared {
     const { partition, recordKey } = place;
     const arrivedAtMs = this.#deps.index.arrivedAtMs(partition, recordKey, digest);
-    // The index entry was lost, or the store was written by an older release. Treat the record as having just arrived.
+    // A record may have no index entry. Treat it as having just arrived.
     if (arrivedAtMs === undefined && !this.#arriving.has(nameOf(recordKey))) {
       this.#arrived(partition, recordKey.slice(), digest);
     }

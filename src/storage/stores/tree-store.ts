@@ -1,8 +1,7 @@
 /**
  * Persists the Merkle trees of idle partitions, so that startup doesn't have to read every record. The engine key is 0x04 and the
  * partition (2 bytes, big-endian). The value is a format byte, a list of the buckets that have records in the partition, and the
- * number of trees. The trees follow, each encoded as a bitmap of its nonempty leaves and then the hashes of those leaves. Releases up
- * to 0.7 wrote format 1, which has every tree, and an 8-byte digest of all buckets' owner classes instead of the list.
+ * number of trees. The trees follow, each encoded as a bitmap of its nonempty leaves and then the hashes of those leaves.
  *
  * A stored tree is never stale, even after a crash or power loss, provided that the caller follows two rules. First, before calling
  * `put`, make sure that every write included in the trees is either durable or already queued with `sync`. Second, call `remove`
@@ -27,16 +26,15 @@ export interface CountedBucket {
 /** The stored trees of one partition, in ascending order of owner class. */
 export interface StoredTrees {
   readonly partition: PartitionId;
-  /** `undefined` if the entry is corrupt, is in an unknown format, or is in format 1 and has a different digest. */
+  /** `undefined` if the entry is corrupt or in an unknown format. */
   readonly trees?: readonly PartitionTree[] | undefined;
-  /** Only the owner classes of these buckets have a stored tree. `undefined` in format 1. */
+  /** Only the owner classes of these buckets have a stored tree. */
   readonly buckets?: readonly CountedBucket[];
 }
 
 const prefix = 0x04;
 /** Increment this when the layout of the value or the way that hashes are computed changes. */
 const format = 2;
-const uncountedFormat = 1;
 const bitmapBytes = leavesPerPartition / 8;
 const scratch = new ScratchWriter();
 const allTrees = { from: Uint8Array.of(prefix), to: Uint8Array.of(prefix + 1) };
@@ -48,12 +46,12 @@ export class TreeStore {
     this.#deps = deps;
   }
 
-  /** Yields all stored entries. `rules` is the digest that an entry in format 1 must have. Throws EngineError. */
-  async *entries(rules: Uint8Array): AsyncIterable<StoredTrees> {
+  /** Yields all stored entries. Throws EngineError. */
+  async *entries(): AsyncIterable<StoredTrees> {
     for await (const [key, value] of this.#deps.engine.entries(allTrees)) {
       const partition = partitionId(((key[1] as number) << 8) | (key[2] as number));
       const payload = openValue(this.#deps.crc32, key, value);
-      yield { partition, ...(payload && decodeEntry(payload, rules)) };
+      yield { partition, ...(payload && decodeEntry(payload)) };
     }
   }
 
@@ -131,13 +129,10 @@ function encodeTrees(trees: readonly PartitionTree[]): Uint8Array {
   return bytes.subarray(0, at);
 }
 
-function decodeEntry(bytes: Uint8Array, rules: Uint8Array): Omit<StoredTrees, 'partition'> {
+function decodeEntry(bytes: Uint8Array): Omit<StoredTrees, 'partition'> {
   const reader = new ByteReader(bytes);
   try {
-    const found = reader.u8();
-    if (found === uncountedFormat && rules.every((byte) => byte === reader.u8()))
-      return { trees: decodeTrees(reader.view(reader.remaining)) };
-    if (found !== format) return {};
+    if (reader.u8() !== format) return {};
     const buckets: CountedBucket[] = [];
     for (let left = reader.varint(); left > 0; left--) {
       const name = String.fromCharCode(...reader.view(reader.u8()));

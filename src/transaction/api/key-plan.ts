@@ -25,7 +25,6 @@ import { putRejection, putValue, updatedValue } from '../../key-value/linearizab
 import { conditionOf } from '../../key-value/linearizable/linearizable-options.ts';
 import { type NamedKey, namedKey } from '../../key-value/named-key.ts';
 import type { OperationDependencies } from '../../key-value/operation.ts';
-import { requireUpgrade } from '../../key-value/request-options.ts';
 import { expiryFromNow } from '../../key-value/request-time.ts';
 import { checkValue, encodeValue } from '../../key-value/stored-value.ts';
 import { changesOf, pathOf } from '../../key-value/update-changes.ts';
@@ -255,7 +254,6 @@ function putOf(
   if (lease !== undefined && (expiry !== undefined || inheritsExpiry === true))
     throw invalid('expiry', 'cannot be combined with a lease, because the value expires with the lease');
   expiryFromNow(expiry, bucket, node);
-  requireUpgrade({ expiry }, bucket, node);
   const content = encodeContent({ kind: 'plain', value: encodeValue(value) });
   return (state, _stamp, nowMicros) =>
     putRejection(state, content, bucket, node) ??

@@ -69,7 +69,7 @@ export class WriteTimes {
   }
 }
 
-/** Returns false for a time that several transactions may share, as all those of an entry do in release 0.7.0. */
+/** Returns false for a whole millisecond, because a stored record may share such a time with the other transactions of its entry. */
 export function hasOwnWriteTime(writtenAt: number): boolean {
   return writtenAt % 1_000 !== 0;
 }

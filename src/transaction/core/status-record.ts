@@ -78,8 +78,8 @@ export function committed(
 }
 
 /**
- * Returns the checksum of the expiry options of a receipt's transaction. It is `undefined` if there were none, or if a release before
- * 0.6.0 took part in the commit. Those releases must still recognize `body`, so the checksum is in a second receipt that they never match.
+ * Returns the checksum of the expiry options of a receipt's transaction. It is `undefined` if there were none, or if they
+ * weren't recorded. `body` doesn't cover them, so the checksum is in a second receipt, whose ID no request has.
  */
 export function expiriesOf({ receipts }: Status, { id, attemptId }: Receipt): number | undefined {
   const secondId = expiriesId(id);

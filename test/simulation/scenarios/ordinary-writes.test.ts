@@ -63,7 +63,7 @@ test('the sibling limit does not evict a value whose touch this replica has miss
   expect(await cluster.get('n2', 'k')).toEqual(['second', 'touched']);
 });
 
-test('an export has touches only on request, because released commands reject unknown fields', async () => {
+test('an export has touches whether or not it asks for them', async () => {
   const { cluster, touch } = await start();
   await cluster.put('n1', 'k', 'v');
   await touch('n1', 'k', 60);
@@ -71,7 +71,7 @@ test('an export has touches only on request, because released commands reject un
     const pages = await collect(cluster.node('n1').exports.export({ range: {}, includeTouches }));
     const [exported] = pages.flatMap(({ records }) => records[0]?.versions ?? []);
     expect(exported?.version?.expireTime).toBeDefined();
-    expect(exported?.touch !== undefined).toBe(includeTouches);
+    expect(exported?.touch).toBeDefined();
   }
 });
 

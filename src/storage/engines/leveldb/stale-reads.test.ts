@@ -123,7 +123,6 @@ test('the repair keeps a later write that is only in the log', async () => {
 });
 
 test('a store discards its trees and leaves its epochs once after each run of an earlier release', async () => {
-  const rules = new Uint8Array(8);
   let usedEpoch = 0;
   const run = async () => {
     const store = await openDataStore(
@@ -140,7 +139,7 @@ test('a store discards its trees and leaves its epochs once after each run of an
     );
     const { epochs } = store.identity;
     let trees = 0;
-    for await (const _ of store.trees.entries(rules)) trees++;
+    for await (const _ of store.trees.entries()) trees++;
     const found = { trees, continuesEpoch: usedEpoch >= epochs.epochFloor };
     usedEpoch = epochs.nextEpoch();
     await store.trees.put(partitionId(1), [new PartitionTree()], []);

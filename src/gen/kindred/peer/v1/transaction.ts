@@ -61,7 +61,8 @@ export interface KeyStep {
   wantsValue: boolean;
   /**
    * For a read, whether the leader should delay the key's writers until the attempt is resolved. Without an
-   * attempt, it only means that the leader must serve the read, and that it keeps a status record in memory for the commit. Release 0.4.0 ignores it.
+   * attempt, it only means that the leader must serve the read, and that it keeps a status record in memory for the
+   * commit.
    */
   holdsKey: boolean;
   /**
@@ -87,18 +88,15 @@ export interface TransactionAttempt {
 
 /** A request to evaluate a key's checks and to stage its mutation. */
 export interface LockKey {
-  /**
-   * An encoded kindred.v1.TransactRequest with only this key's checks and mutation. It is empty for a locking read, which only
-   * release 0.4.0 sends.
-   */
+  /** An encoded kindred.v1.TransactRequest with only this key's checks and mutation. */
   plan: Uint8Array;
   /** A lease that is known to have ended. If the key is attached to it, the key counts as absent. */
   endedLease:
     | KeyLease
     | undefined;
-  /** Whether to evaluate the plan without writing an intent. Release 0.4.0 ignores it, and locks the key. */
+  /** Whether to evaluate the plan without writing an intent. */
   isDryRun: boolean;
-  /** The ID of the coordinating node, which accepts pushes. It is empty while any member runs release 0.4.0. */
+  /** The ID of the coordinating node, which accepts pushes. It may be empty. */
   coordinator: string;
   /** How long the request may wait for the key, in milliseconds. If it is unset, the request may wait until its deadline. */
   waitMs?:
@@ -128,7 +126,7 @@ export interface CommitAttempt {
   intents: KeyIntent[];
   /** Whether the leader should also resolve the intents after the commit, which frees busy keys sooner than a distant coordinator can. */
   resolvesIntents: boolean;
-  /** A checksum of the expiry options of the transaction's writes, if any write has one. Releases before 0.6.0 ignore it. */
+  /** A checksum of the expiry options of the transaction's writes, if any write has one. */
   expiries?: number | undefined;
 }
 
