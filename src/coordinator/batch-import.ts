@@ -163,7 +163,7 @@ class MergeBatches {
     for (const [key, record, options, , done] of merges) {
       if (isStored) done(merged);
       else if (leftMs <= 0) done({ kind: 'failed', reason: 'timed-out' });
-      // A single merge works with every release, and reports exactly what is wrong with its record.
+      // A single merge reports exactly what is wrong with its record.
       else clientOf(node).merge(key, record, options, leftMs, done, mapVersion);
     }
   }

@@ -1,6 +1,6 @@
 /**
  * A cluster's UID is a random ID that tells it from other clusters with the same name and configuration, such as the one that it was
- * rebuilt to replace. This file decides which stores belong together, including the stores of releases before 0.7.0, which have no UID.
+ * rebuilt to replace. This file decides which stores belong together, including those of a cluster that has no UID yet.
  */
 
 import type { VoterEntry } from './cluster-map/cluster-map.ts';
@@ -10,7 +10,7 @@ export interface FoundingRecord {
   readonly clusterUid: string;
   /** The replica IDs of the empty stores that founded the cluster. There are none if the cluster got its UID in an upgrade. */
   readonly founders: readonly number[];
-  /** The same stores with their nodes. They choose map 2 (cluster-map/voters.ts). Release 0.7.0 records neither them nor the format. */
+  /** The same stores with their nodes. They choose map 2 (cluster-map/voters.ts). A stored record may lack them and the format. */
   readonly voters?: readonly VoterEntry[];
   /** The storage format that the cluster starts with. */
   readonly format?: number;
@@ -56,7 +56,7 @@ export function areForeign(one: UidClaim = {}, other: UidClaim = {}): boolean {
   return one.requiresUid === true || other.requiresUid === true;
 }
 
-/** Like `areForeign`, but a new store of an earlier release belongs to whichever cluster it meets. */
+/** Like `areForeign`, but a new store without a UID belongs to whichever cluster it meets. */
 export function areForeignPeers(one: StoreClaim, other: StoreClaim): boolean {
   return areForeign(one, other) && !isNewTo(other, one) && !isNewTo(one, other);
 }

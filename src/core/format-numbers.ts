@@ -43,4 +43,4 @@ export const frontLogFormat = 15;
 /** The format that every open store has at least. It can hold every record of the formats before it. */
 export const baseFormat = 14;
 /** The newest format that this release accepts in a store's identity, and offers to its peers. */
-export const newestFormat = 14;
+export const newestFormat = 16;

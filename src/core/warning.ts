@@ -1,14 +1,13 @@
 /**
  * A warning names a risk in a cluster that works. Unlike an alarm, it affects neither readiness nor the exit code of `kindred status`,
- * so it never blocks a rolling restart. Nodes report each warning as a gauge, which clients of earlier releases ignore. The CLI and the
- * console turn those gauges into text.
+ * so it never blocks a rolling restart. Nodes report each warning as a gauge, which the CLI and the console turn into text.
  */
 
 import type { Alarm } from './alarm.ts';
 
 export interface Warning {
   /** Appears in gauges, metrics and JSON output, so it must not change. docs/reference/monitoring.md explains each kind. */
-  readonly kind: 'may-found-cluster' | 'single-replica' | 'older-release' | 'upgrade-waits';
+  readonly kind: 'may-found-cluster' | 'single-replica';
   /** The machine or bucket that the warning concerns. */
   readonly subject: string;
 }
@@ -26,14 +25,6 @@ const advice: Record<Warning['kind'], (subject: string) => Advice> = {
     problem: `The linearizable bucket ${bucket} has only one replica, so one lost disk loses some of its keys.`,
     remedy:
       'Create a bucket with --replication 3, and move the keys and clients to it. In a cluster with regions, you can add copies instead.',
-  }),
-  'older-release': (machine) => ({
-    problem: `${machine} runs an older release, which holds the cluster back to weaker guarantees: a touch can undo an overlapping write.`,
-    remedy: `Upgrade ${machine} to the release of the other members.`,
-  }),
-  'upgrade-waits': (machine) => ({
-    problem: `${machine} is down, which holds this upgraded cluster back to weaker guarantees: a touch can undo an overlapping write.`,
-    remedy: `Start ${machine} with the release of the other members, or replace or remove it.`,
   }),
 };
 

@@ -3,7 +3,6 @@
 import { defaultExpirySum } from '../core/causality/coordinated-write.ts';
 import type { RequestSum } from '../core/request-sum.ts';
 import { crc32 } from '../env/crc32.ts';
-import type { Features } from '../membership/cluster-version.ts';
 import type { WireExpiry } from './request-options.ts';
 
 /** Omits the value of an absolute expiration time, which a caller may compute again for each attempt. */
@@ -17,8 +16,7 @@ export function expirySumOf(expiry: WireExpiry): number {
 }
 
 /** Adds the expiry option to the checksum of the rest of a request. */
-export function requestSumOf(rest: number, expiry: WireExpiry, version: Features): RequestSum {
+export function requestSumOf(rest: number, expiry: WireExpiry): RequestSum {
   // The inversion distinguishes a request without the option from one whose option wasn't recorded.
-  const whole = ~(rest ^ expirySumOf(expiry)) >>> 0;
-  return version.has('touches') ? { body: whole, otherBody: rest } : { body: rest, otherBody: whole };
+  return { body: ~(rest ^ expirySumOf(expiry)) >>> 0, otherBody: rest };
 }

@@ -3,7 +3,7 @@ import { expirySumOf } from './expiry-sum.ts';
 import { requireNoCondition } from './linearizable/linearizable-options.ts';
 import { putLinearizable } from './linearizable/linearizable-writes.ts';
 import type { ClientOperation } from './operation.ts';
-import { causalityOf, keepsLaterOf, requestIdOf, requireUpgrade } from './request-options.ts';
+import { causalityOf, keepsLaterOf, requestIdOf } from './request-options.ts';
 import { expiryFromNow } from './request-time.ts';
 import { checkValue, encodeValue } from './stored-value.ts';
 import { writeResponse } from './write-response.ts';
@@ -19,7 +19,6 @@ export const put: ClientOperation<'put'> = {
     const { bucket, recordKey } = key;
     if (value === undefined) throw invalid('value', 'is required; to store zero bytes, send an empty Value');
     checkValue(value, bucket.valueBytesMax, node.limits);
-    requireUpgrade(request, bucket, node);
     if (bucket.conflictPolicy === 'linearizable') return await putLinearizable(request, value, key, run);
     requireNoCondition(request);
     const causality = causalityOf(request.causality, bucket, recordKey, node.tokens);

@@ -13,7 +13,7 @@ import {
   responsesNeeded,
   type Strength,
 } from '../core/consistency-level.ts';
-import { grouped, invalid, OperationError } from '../core/failure.ts';
+import { grouped, invalid, type OperationError } from '../core/failure.ts';
 import type { BlindWrite, Bucket, Durability, Handoff } from '../core/layout/bucket.ts';
 import type { PutRequest, TouchRequest } from '../gen/kindred/v1/kv.ts';
 import {
@@ -24,7 +24,6 @@ import {
   ConsistencyLevel as WireLevel,
 } from '../gen/kindred/v1/types.ts';
 import { microsOfDuration, microsOfTimestamp } from '../grpc-server/protobuf-time.ts';
-import type { Features } from '../membership/cluster-version.ts';
 
 // ---- levels --------------------------------------------------------------------------------
 
@@ -179,19 +178,6 @@ export function keepsLaterOf(request: Pick<PutRequest, 'keepsLater' | 'causality
       'requires a context; pass the context from an earlier response for this key',
     );
   return keepsLater;
-}
-
-/** Rejects a put whose result would depend on the node that executes it, because release 0.4.0 ignores `keeps_later` and `never`. */
-export function requireUpgrade(
-  { keepsLater, expiry }: { readonly keepsLater?: boolean | undefined; readonly expiry: WireExpiry },
-  { conflictPolicy, ttlMs }: Bucket,
-  { version }: { readonly version: Features },
-): void {
-  const isBackdated = keepsLater === true && conflictPolicy === 'last-write-wins';
-  const overridesTtl = expiry?.$case === 'never' && ttlMs !== undefined;
-  if (!(isBackdated || overridesTtl) || version.has('currentWriteRules')) return;
-  const problem = `a put with \`${isBackdated ? 'keeps_later' : 'never'}\` requires release 0.5.0 or later on every member; upgrade the other members, and start those that are down`;
-  throw new OperationError({ kind: 'not-ready', problem });
 }
 
 export const blindWrites: Readonly<Record<BlindWrite, WireBlindWrite>> = {

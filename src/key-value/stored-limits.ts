@@ -13,8 +13,7 @@ export const storedLimits = {
 
 /**
  * The `Operation.id` that marks a forwarded request as part of an export or import. It tells the key's leader
- * to use `storedLimits` too. Other forwarded requests have the ID 0, and releases before 0.4.0 ignore the ID.
- * The number must not change.
+ * to use `storedLimits` too. Other forwarded requests have the ID 0. The number must not change.
  */
 export const transferId = 1;
 

@@ -19,7 +19,6 @@ import {
   emptyContext,
   hasExpiry,
   hasLiveState,
-  type Version,
   type VersionedRecord,
 } from '../core/causality/record.ts';
 import { touchFingerprint } from '../core/causality/request-memory.ts';
@@ -80,7 +79,7 @@ export const touch: ClientOperation<'touch'> = {
       startByMicros: options?.startByMicros,
     };
     const write = run.write(key, intent, options);
-    const sum = requestSumOf(0, request.expiry, node.version);
+    const sum = requestSumOf(0, request.expiry);
     const earlier = await replayedTouch(write, intent, sum, node);
     if (earlier !== undefined && earlier !== 'known-id') return earlier;
     const update: Omit<UpdateIntent, 'context'> = {
@@ -127,7 +126,7 @@ export const touch: ClientOperation<'touch'> = {
       try {
         // The context orders this touch after the touches that the read found, even on a stale replica.
         if (state.kind === 'merged') result = await touchCrdt(write, { ...update, context: seen }, node);
-        else result = await touchValue(write, { ...intent, context: seen }, state.version, node);
+        else result = await coordination.write({ ...write, intent: { ...intent, context: seen } });
       } catch (error) {
         const moved = error instanceof OperationError && error.failure.kind === 'conflict';
         // With a context, one more read shows whether the value has changed or has just expired.
@@ -181,24 +180,6 @@ function explainQuorum(error: unknown, replication: number, need: string, needsE
 }
 
 /** Rejects with OperationError. */
-async function touchValue(
-  write: WriteOperation,
-  intent: TouchIntent,
-  { expiresAt = Number.POSITIVE_INFINITY }: Version,
-  { coordination, version, clusterTime, env: { clock } }: OperationDependencies,
-): Promise<WriteResult> {
-  if (!version.has('touches')) {
-    // Waiting for the format must neither use up the request's time nor let the value expire.
-    const leftMs = Math.min(
-      write.deadlineMs - clock.monotonicMs(),
-      (expiresAt - clusterTime.nowMicros()) / 1000,
-    );
-    await version.tryEnable('touches', clock.monotonicMs() + leftMs / 2);
-  }
-  return await coordination.write({ ...write, intent });
-}
-
-/** Rejects with OperationError. */
 async function touchCrdt(
   write: WriteOperation,
   intent: UpdateIntent,
@@ -224,7 +205,7 @@ async function replayedTouch(
   { bucket, recordKey, strength, deadlineMs, span }: WriteOperation,
   { requestId, condition = emptyContext, expirySum }: TouchIntent,
   sum: RequestSum,
-  { coordination, tokens, env, clusterTime, metrics, mapVersion, version }: OperationDependencies,
+  { coordination, tokens, env, clusterTime, metrics, mapVersion }: OperationDependencies,
 ): Promise<TouchResponse | 'known-id' | undefined> {
   if (requestId === undefined) return undefined;
   const nowMs = env.clock.monotonicMs();
@@ -241,9 +222,7 @@ async function replayedTouch(
   const found = await coordination.findWrite(read, requestId);
   if (found.kind === 'not-seen') return undefined;
   const { fingerprint = sum.body } = found;
-  // Without the format, the first attempt looks like a put.
-  if (version.has('touches') && fingerprint !== touchFingerprint(expirySum) && !matchesSum(fingerprint, sum))
-    return 'known-id';
+  if (fingerprint !== touchFingerprint(expirySum) && !matchesSum(fingerprint, sum)) return 'known-id';
   // The first attempt may have reached only one replica. This read returns only after read repair has copied it to a quorum.
   const minContext = contextAfterWrite(emptyContext, found.dot, 0);
   const current = await coordination.read({ ...read, minContext, deadlineMs }).catch(withUnknownOutcome);

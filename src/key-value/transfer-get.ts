@@ -1,7 +1,7 @@
 /**
  * The variant of Get that an export uses to read a linearizable key. If members have been removed from one of
  * the key's once-sets, the leader appends a second version that holds the key's encoded content. Clients
- * never see that version. Leaders before release 0.4.0 don't append it.
+ * never see that version.
  */
 
 import type { Fields } from '../core/crdt/fields.ts';

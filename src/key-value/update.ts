@@ -3,7 +3,6 @@ import { crc32 } from '../env/crc32.ts';
 import { type Change, UpdateRequest } from '../gen/kindred/v1/kv.ts';
 import { encodeMessage } from '../grpc-server/encode-message.ts';
 import { requestSumOf } from './expiry-sum.ts';
-import { checkFirstWrite } from './format-switch.ts';
 import { updateLinearizable } from './linearizable/linearizable-update.ts';
 import { responseValue } from './merged-value.ts';
 import type { ClientOperation } from './operation.ts';
@@ -36,7 +35,7 @@ export const update: ClientOperation<'update'> = {
       const response = await updateLinearizable(request, asked, key, run);
       return run.mayRead ? response : { ...response, value: undefined };
     }
-    const sum = requestId && requestSumOf(fingerprintOf(request), ttl, node.version);
+    const sum = requestId && requestSumOf(fingerprintOf(request), ttl);
     const intent: UpdateIntent = {
       kind: 'update',
       changes: changesOf(request.changes, bucket, node.limits),
@@ -48,13 +47,8 @@ export const update: ClientOperation<'update'> = {
       otherFingerprint: sum?.otherBody,
       isRetry: isRetry && requestId !== undefined,
     };
-    const write = run.write(key, intent, options);
-    if (!node.version.has('dataTypes')) {
-      await checkFirstWrite(node, write);
-      await node.version.enable('dataTypes', run.how.deadlineMs);
-    }
     const result = await node.coordination.write({
-      ...write,
+      ...run.write(key, intent, options),
       encodeForwarded: () => run.encodeWithRetryFlag(),
     });
     if (result.kind === 'forwarded') {

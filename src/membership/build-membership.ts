@@ -3,7 +3,6 @@
 import type { NodeContext } from '../context/node-context.ts';
 import { HybridClock } from '../core/causality/clocks.ts';
 import { resumedMicros } from '../core/causality/watermark.ts';
-import { newestFormat } from '../core/format-numbers.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
 import { wanTrafficOf } from '../peer-link/wan-traffic.ts';
 import { ClockLog } from './clock-log.ts';
@@ -46,8 +45,6 @@ interface Tracking {
 
 interface MembershipOptions extends Pick<PeersDependencies, 'network' | 'onJoining'> {
   readonly onNewerMap: LearnFrom;
-  /** See `NodeOverrides.newestFormat`. */
-  readonly forcedFormat: number | undefined;
   /** Members divide the rate quotas through gossip. */
   readonly quotas: {
     rebalance(
@@ -59,7 +56,7 @@ interface MembershipOptions extends Pick<PeersDependencies, 'network' | 'onJoini
 
 export function buildClusterState(
   { config, env, log, layout, clusterTime, store: { identity } }: NodeContext,
-  forcedFormat: number | undefined,
+  reads: number | undefined,
 ): ClusterState {
   const nowMicros = (): number => clusterTime.nowMicros();
   return {
@@ -68,19 +65,19 @@ export function buildClusterState(
       resumedMicros(identity.highWaterMicros, nowMicros()),
       config.clock.aheadMsMax * 1_000,
     ),
-    version: new ClusterVersion({ env, log, layout, identity, forcedFormat }),
+    version: new ClusterVersion({ env, log, layout, identity, reads }),
   };
 }
 
 export function buildMembership(
   node: NodeContext & ClusterState & Tracking,
-  { forcedFormat, quotas, ...connections }: MembershipOptions,
+  { quotas, ...connections }: MembershipOptions,
 ): Membership {
   const { config, env, log, layout, store, admission, background, clock, exchanges } = node;
   const { identity } = store;
   const generation = env.clock.wallMicros();
   const startedAtMs = env.clock.monotonicMs();
-  const reads = forcedFormat ?? newestFormat;
+  const { reads } = node.version;
   const base = { env, log, layout, identity };
   const own = ownHello(layout, identity, { clusterId: config.cluster.id, generation, reads });
   const peers: Peers = new Peers(
@@ -107,7 +104,6 @@ export function buildMembership(
       wanTrafficOf: wanTrafficOf(layout, node.metrics.wan),
       disk: store.load,
       arrivedMs: () => background.arrivedMs,
-      version: node.version,
       storedMark: () => identity.storedMark,
       onMismatch: (caller) => void followMissedMap(node, caller, connections.onNewerMap),
       knownMarks: exchanges.knownMarks(),

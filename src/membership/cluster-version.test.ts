@@ -16,19 +16,13 @@ class Node {
   readonly gossip = new Map<string, string>();
   others = ['n2', 'n3'];
   changed = () => {};
-  #stored = (_: number) => {};
   readonly identity = {
-    format: 1,
-    writtenFormat: 0,
-    founding: 'upgraded',
+    format: 14,
+    writtenFormat: 14,
     peerReleases: undefined as string | undefined,
-    raiseFormat: async (format: number) => {
+    saveFormat: async (format: number) => {
       this.identity.format = format;
       await new Promise<void>((resolve) => this.storing.set(format, resolve));
-      this.#stored(format);
-    },
-    onFormatStored: (listener: (format: number) => void) => {
-      this.#stored = listener;
     },
     noteWrittenFormat: async (format: number) => {
       this.identity.writtenFormat = format;
@@ -66,24 +60,20 @@ class Node {
   }
 
   connect(id: string, fields: Partial<Hello> = {}): void {
-    const release = { softwareVersion: '0.8.0', newestStorageFormat: 14 };
+    const release = { softwareVersion: '0.9.0', newestStorageFormat: 16 };
     const hello = Hello.fromPartial({ nodeId: id, generation: 20, ...release, ...fields });
     this.version.checkHandshake(hello);
     this.up.set(id, hello);
     this.changed();
   }
 
-  hear(id: string, entry: string, key = 'storage-format'): void {
-    this.gossip.set(`${id} ${key}`, entry);
+  hear(id: string, entry: string): void {
+    this.gossip.set(`${id} storage-format`, entry);
     this.changed();
   }
 
   get formats(): number[] {
     return [this.identity.format, this.identity.writtenFormat];
-  }
-
-  inMs(durationMs: number): number {
-    return this.env.clock.monotonicMs() + durationMs;
   }
 }
 
@@ -95,87 +85,50 @@ beforeEach(() => {
 
 test('announces a format only after it is on disk', async () => {
   const announced = () => node.gossip.get('n1 storage-format');
-  node.connect('n2', { storageFormat: 2 });
-  node.connect('n2', { storageFormat: 3 });
-  expect(announced()).toBeUndefined();
-  node.storing.get(2)?.();
-  await expect.poll(announced).toBe('2 10');
-  node.storing.get(3)?.();
-  await expect.poll(announced).toBe('3 10');
+  node.connect('n2', { storageFormat: 16 });
+  expect(announced()).toBe('14 10 14');
+  node.storing.get(16)?.();
+  await expect.poll(announced).toBe('16 10 14');
 });
 
-test('a request waits until the current process of every member has announced its format', async () => {
+test('the gate opens once the current process of every member has announced the format', () => {
   node.connect('n2');
-  const enabling = node.version.enable('dataTypes', node.inMs(1_000));
-  expect(node.formats).toEqual([1, 0]);
+  expect(node.formats).toEqual([14, 14]);
   node.connect('n3');
-  node.hear('n2', '5 20');
-  node.hear('n3', '5 19');
-  expect(node.formats).toEqual([5, 0]);
-  node.hear('n3', '5 20');
-  await enabling;
+  node.hear('n2', '16 20 14');
+  node.hear('n3', '16 19 14');
+  expect([...node.formats, node.version.isUpgraded]).toEqual([16, 14, false]);
+  node.hear('n3', '16 20 14');
   node.up.clear();
   node.changed();
-  expect([node.version.has('dataTypes'), node.version.has('groups')]).toEqual([true, false]);
+  expect([...node.formats, node.version.isUpgraded]).toEqual([16, 16, true]);
 });
 
-test('a rejected request does not make the cluster adopt the format later', async () => {
-  node.connect('n2', { softwareVersion: '0.1.0', newestStorageFormat: 0 });
-  const first = node.version.enable('dataTypes', node.inMs(20));
-  node.env.advance(20);
-  const problem = expect.stringContaining('n2 runs an older release, n3 is not up');
-  await expect(first).rejects.toMatchObject({ failure: { kind: 'not-ready', problem } });
-  // The same members fail the next request without a wait.
-  await expect(node.version.enable('dataTypes', node.inMs(10_000))).rejects.toThrow();
-  await node.version.tryEnable('dataTypes', node.inMs(10_000));
-  node.connect('n2');
+test('the switch waits for a member that is down or not upgraded, but not for a former one', () => {
   node.connect('n3');
-  expect(node.formats).toEqual([1, 0]);
-});
-
-test('a wanted format waits for a member that is down, but not for a former one', () => {
+  node.up.clear();
   node.connect('n2');
-  node.hear('n2', '14 20');
-  node.version.want('touches');
-  expect(node.version.holdingBack('touches')).toEqual([{ node: 'n3', release: undefined }]);
-  expect(node.formats).toEqual([1, 0]);
+  node.hear('n2', '16 20 14');
+  node.connect('n3', { softwareVersion: '0.8.0', newestStorageFormat: 14 });
+  expect(node.formats).toEqual([14, 14]);
   node.others = ['n2'];
   node.changed();
-  expect(node.formats).toEqual([14, 14]);
+  expect(node.formats).toEqual([16, 16]);
 });
 
-test('a member that is down counts as its last known release, also after a restart', () => {
-  const has = () => (['currentWriteRules', 'lanes'] as const).map((each) => node.version.has(each));
-  node.connect('n2');
-  expect(has()).toEqual([false, false]);
-  node.connect('n3', { softwareVersion: '0.6.0', newestStorageFormat: 13 });
+test("a member's last known release survives a restart", () => {
+  node.connect('n3', { softwareVersion: '0.8.0', newestStorageFormat: 14 });
   node.env.settle();
   node.up.clear();
-  node.version = node.start();
-  expect(has()).toEqual([true, false]);
-  expect(node.version.memberHas('n2', 'lanes')).toBe(true);
+  expect(node.start().releaseOf('n3')).toBe('0.8.0');
 });
 
-test("a member that was never seen has the features of the cluster's format", () => {
-  node.identity.founding = 'undecided';
-  node.hear('n2', 'native', 'founding');
-  expect(node.formats).toEqual([13, 13]);
-  expect([node.version.has('currentWriteRules'), node.version.has('lanes')]).toEqual([true, false]);
-  node.hear('n2', '14 20 14');
-  expect([node.version.has('touches'), node.version.has('lanes')]).toEqual([true, true]);
-});
-
-test('no other part of a node compares releases', () => {
-  const files = globSync('src/**/*.ts', { exclude: ['**/*.test.ts', 'src/{storage,toolkit,backup}/**'] });
-  const pattern = /(has|lacks)Capability\(|newestFormatOf\(|writtenFormat\b/;
-  expect(
-    files
-      .filter((file) => pattern.test(readFileSync(file, 'utf8')))
-      .map((file) => file.replaceAll('\\', '/'))
-      .sort(),
-  ).toEqual([
-    'src/core/capabilities.ts',
-    'src/membership/cluster-version.ts',
-    'src/peer-link/compatibility.ts',
-  ]);
+test('only the migration and the folder for the previous release name an older one', () => {
+  const files = globSync(['{src,console/src,clients/typescript/src}/**/*.{ts,tsx}', 'proto/**/*.proto'], {
+    exclude: ['**/*.test.ts', '**/gen/**', 'src/{storage/migration,previous-release}/**'],
+  });
+  expect(files.length).toBeGreaterThan(1_000);
+  expect(files.filter((file) => /(?<![\d.])0\.[1-7]\.0(?!\.?\d)/.test(readFileSync(file, 'utf8')))).toEqual(
+    [],
+  );
 });

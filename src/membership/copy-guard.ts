@@ -252,7 +252,7 @@ export class CopyGuard {
     if (own === undefined || own.endpoint === this.#own.endpoint) return;
     if (this.#abandoned.has(keyOf(own))) for (const place of mapped) this.#abandon(place);
     else if (this.#stored === undefined) {
-      // The store is new or comes from an earlier release, so only the map knows the old addresses.
+      // The store has no address history yet, so only the map knows the old addresses.
       const old = [...mapped, ...this.#relocated()];
       if (this.#listsNoneOf([...old, ...canonicalMembers(layout.map.origin).map(placeOf)])) this.#leave(old);
     }
@@ -355,7 +355,6 @@ export class CopyGuard {
   }
 }
 
-/** Releases before 0.6.0 send neither a lineage nor an arrival, so their latest start stands for both. */
 function arrivalOf(hello: Hello): Arrival | undefined {
   const address = decodeAddress(hello.address);
   const { nodeId: node, replicaId, arrivedAtMark = hello.openedAtMark } = hello;
@@ -364,6 +363,7 @@ function arrivalOf(hello: Hello): Arrival | undefined {
   );
 }
 
+/** Until a store has an address history, its replica IDs stand for its lineage. */
 function lineageOf({ lineage, formerReplicaId, replicaId }: Hello): number {
   return lineage ?? (formerReplicaId || replicaId);
 }

@@ -43,7 +43,7 @@ export function ownHello(
       openedAtMark: identity.openedAtMark,
       formerReplicaId: identity.former?.replicaId ?? 0,
       formerMark: identity.former?.mark ?? 0,
-      // Send map version 1 as 0. Protobuf omits zero values, so the handshake is then identical to that of an older release.
+      // The protocol sends map version 1 as 0.
       mapNumber: layout.version === 1 ? 0 : layout.version,
       address,
       layoutDigest: digests().withoutAddresses,

@@ -247,12 +247,7 @@ export class PeerLocator {
       (process !== undefined && !isSameProcess(process, hello))
     )
       return;
-    // Release 0.2.0 does not announce its address in the handshake.
-    const address =
-      decodeAddress(hello.address) ??
-      this.#candidatesOf(node).find(
-        (candidate) => candidate !== undefined && isSameEndpoint(candidate, endpoint),
-      );
+    const address = decodeAddress(hello.address);
     const before = layout.member(node);
     if (address === undefined || isSameAddress(address, before)) return;
     if (!isSameEndpoint(address, endpoint)) {

@@ -40,8 +40,6 @@ export interface PeersDependencies
   readonly onNewerMap: (node: NodeId) => void;
   /** Called with the stream of a node that is waiting to be added to the cluster. */
   readonly onJoining: (stream: FrameStream) => void;
-  /** Without it, the node offers no start deadlines. */
-  readonly version?: { has(capability: 'startDeadlines'): boolean };
   readonly disk: DiskLoad;
   readonly wanTrafficOf?: WanTrafficOf;
   readonly facts: NonNullable<NodeGossipDependencies['facts']>;

@@ -308,7 +308,6 @@ export class Peers {
 
   /** The time that clients may base start deadlines on. See `offeredMicros`. */
   get offeredMicros(): number | undefined {
-    if (this.#deps.version?.has('startDeadlines') !== true) return undefined;
     const others = [...this.#links.keys()].map((node) => ({
       isFarAhead: this.#heartbeats.isFarAhead(node),
       offsetMicros: this.#detector.viewOf(node)?.clockOffsetMicros,

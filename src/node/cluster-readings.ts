@@ -99,12 +99,8 @@ export async function hintAgesMs({
   const ages = new Map<NodeId, number>();
   for (const target of store.hints.targets().keys()) {
     for (const place of await store.hints.oldest(target, undefined, placesMax)) {
-      // Skip index entries whose hint is gone, and hints from older releases, which have no creation time.
-      if (
-        place.keptAtMicros === 0 ||
-        store.hints.get(target, place.recordKey)?.keptAtMicros !== place.keptAtMicros
-      )
-        continue;
+      // Skip index entries whose hint is gone.
+      if (store.hints.get(target, place.recordKey)?.keptAtMicros !== place.keptAtMicros) continue;
       ages.set(target, Math.max(0, (env.clock.wallMicros() - place.keptAtMicros) / 1000));
       break;
     }

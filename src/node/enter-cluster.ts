@@ -1,16 +1,21 @@
 /** Makes sure that a store belongs to a cluster before the node is built on it. */
 
-import { encodeMap, memberIdsOf } from '../core/cluster-map/cluster-map.ts';
+import { type ClusterMap, encodeMap, type MapMember, memberIdsOf } from '../core/cluster-map/cluster-map.ts';
 import { areForeign } from '../core/cluster-uid.ts';
-import { newestFormat } from '../core/format-numbers.ts';
+import { baseFormat, firstFormat, newestFormat } from '../core/format-numbers.ts';
 import { isOneMachine } from '../core/layout/machines.ts';
-import { formatOfMap } from '../reconfiguration/core/map-format.ts';
+import { sleep } from '../env/async.ts';
+import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
+import { identify } from '../peer-link/identify.ts';
+import { checkEntry } from '../previous-release/entry-check.ts';
 import { ClusterSearch } from '../reconfiguration/founding/cluster-search.ts';
 import { IdentityError } from '../storage/stores/identity-format.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import { type Foundation, peerNetworkOf } from './foundation.ts';
 import type { ClusterWait, NodeOverrides } from './node-overrides.ts';
 import { unlistedNode } from './stored-map.ts';
+
+const entryPauseMs = 1_000;
 
 /** Rejects with EngineError, IdentityError, NetworkError or the reason of the wait's signal. */
 export async function enterCluster(
@@ -35,6 +40,8 @@ export async function enterCluster(
         'empty data directory. The data was not modified',
     );
   }
+  // If this node is rejected, its directory must stay usable by the release that the cluster runs.
+  await Promise.all([identity.noteWrittenFormat(firstFormat), identity.saveFormat(firstFormat)]);
   const { onWaiting } = wait;
   const search = (): ClusterSearch =>
     new ClusterSearch({ ...foundation, identity, network: peerNetworkOf(foundation, overrides), onWaiting });
@@ -43,21 +50,42 @@ export async function enterCluster(
       ? await search().run(wait.signal)
       : { node: 'a seed', map: joined, record: joinedRecord };
   if (!memberIdsOf(map).includes(config.node)) throw unlistedNode(map, config.node, node);
-  if ((record?.format ?? 0) > newestFormat) {
+  const format = Math.max(baseFormat, record?.format ?? 0);
+  if (format > newestFormat) {
     throw new IdentityError(
       'newer-format',
-      `${map.clusterId} was founded with storage format ${record?.format}, and this version of Kindred reads up to ${newestFormat}. ` +
+      `${map.clusterId} was founded with storage format ${format}, and this version of Kindred reads up to ${newestFormat}. ` +
         'Start the node with the release of the other members',
     );
   }
-  await identity.enterCluster(
-    record,
-    map.number === 1 ? undefined : { text: encodeMap(map), format: formatOfMap(map) },
-  );
+  if (format < (overrides.newestFormat ?? newestFormat)) await waitForEntry(foundation, overrides, map, wait);
+  await identity.enterCluster(record, map.number === 1 ? undefined : encodeMap(map), format);
   log.info(
     { uid: record?.clusterUid },
     `this node has ${identity.isFounder ? 'founded' : 'entered'} the cluster ${map.clusterId}`,
   );
+}
+
+/** Waits until no member can be too old for this node. Rejects with IdentityError if one is, or with the reason of the wait's signal. */
+async function waitForEntry(
+  foundation: Foundation,
+  overrides: NodeOverrides,
+  map: ClusterMap,
+  { signal, onWaiting }: ClusterWait,
+): Promise<void> {
+  const { env, layout, log } = foundation;
+  const dialing = { network: peerNetworkOf(foundation, overrides), timers: env.timers };
+  const helloOf = ({ id: node, host, peerPort: port }: MapMember): Promise<Hello | undefined> =>
+    new Promise((resolve) => identify(dialing, { host, port, node }, resolve));
+  for (let logged = ''; ; await sleep(env.timers, entryPauseMs, signal)) {
+    signal.throwIfAborted();
+    const check = await checkEntry(map, layout.self, helloOf);
+    if (check.kind === 'enter') return;
+    if (check.kind === 'reject') throw new IdentityError('older-member', check.reason);
+    onWaiting(check.reason);
+    if (check.reason !== logged) log.warn(check.reason);
+    logged = check.reason;
+  }
 }
 
 /** A machine that has run alone without storing anything may still be configured as a member of a larger cluster. */

@@ -8,7 +8,6 @@ import { abridged, type HealthSource, healthError } from '../admin/cluster-healt
 import { hotSpotsResponse, type NodeSnapshot, wholeGauges } from '../admin/diagnostic-service.ts';
 import { nodeStateMessage } from '../admin/topology-service.ts';
 import type { NodeId } from '../core/identity.ts';
-import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import {
   type GetClusterHealthRequest,
   type MemberCounters,
@@ -156,11 +155,6 @@ function failedHealth(member: NodeId, failure: RequestFailure, timeoutMs: number
     );
   if (failure.kind !== 'error')
     return healthError(member, status.UNAVAILABLE, `the request to ${member} failed (${failure.reason})`);
-  // The request has nothing to validate, so only a release without this call rejects it as invalid.
-  if (failure.error.kind === ReplicaError_Kind.KIND_INVALID) {
-    const message = `${member} runs an earlier release that can't report its health: upgrade ${member}`;
-    return healthError(member, status.UNIMPLEMENTED, message);
-  }
   return healthError(
     member,
     status.UNAVAILABLE,

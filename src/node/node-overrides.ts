@@ -40,7 +40,7 @@ export interface NodeOverrides {
   readonly log?: Logger;
   /** By default, nothing is traced. */
   readonly tracer?: Tracer | undefined;
-  /** The newest storage format that the node can read. Tests set it to imitate a later release. */
+  /** The newest storage format that the node can read. Tests set it to imitate another release. */
   readonly newestFormat?: number;
   /** Controls vector clock compaction. By default, it uses the tombstone grace period. */
   readonly epochClosing?: EpochClosingOptions;

@@ -7,16 +7,7 @@ import { foundingStep } from '../reconfiguration/core/founding-rules.ts';
 import type { NodeParts } from './wiring.ts';
 
 export function warningsOf(parts: NodeParts): readonly Warning[] {
-  return [...foundingWarnings(parts), ...replicaWarnings(parts), ...versionWarnings(parts)];
-}
-
-/** Without any obstacle, the cluster enables touches as soon as it needs them, so no request gets the weaker guarantees. */
-function versionWarnings({ version, layout }: NodeParts): readonly Warning[] {
-  const warnings = version.holdingBack('touches').map(({ node, release }): [string, Warning] => {
-    const subject = machineOf(layout.member(node));
-    return [subject, { kind: release === undefined ? 'upgrade-waits' : 'older-release', subject }];
-  });
-  return [...new Map(warnings).values()];
+  return [...foundingWarnings(parts), ...replicaWarnings(parts)];
 }
 
 /**

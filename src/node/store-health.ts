@@ -19,7 +19,7 @@ export function unreliableStoreReason(parts: NodeParts): string | undefined {
   const { layout, peers } = parts;
   const [alarm] = newStoreAlarms(parts);
   if (alarm !== undefined || !hasLinearizableBuckets(layout.map)) return alarm?.summary;
-  // If an earlier release founded the cluster, every member must vote for the first voters. That wait must not block a rolling
+  // If the founding record names no voters, every member must vote for the first voters. That wait must not block a rolling
   // upgrade, because no linearizable key can have been written yet.
   const needsAllMembers = layout.map.voters === undefined && layout.founders.length === 0;
   if (needsAllMembers && layout.others.some(({ id }) => !peers.isUp(id))) return undefined;

@@ -64,7 +64,7 @@ async function close({ peers, store }: NodeParts): Promise<void> {
 
 /** Stores a later map with the same members, after applying `change` to it. */
 async function saveMap(parts: NodeParts, change: Partial<ClusterMap>): Promise<void> {
-  await parts.store.identity.saveClusterMap(encodeMap({ ...parts.layout.map, number: 5, ...change }), 2);
+  await parts.store.identity.saveClusterMap(encodeMap({ ...parts.layout.map, number: 5, ...change }));
 }
 
 /** The next start finds that the directory is a copy. */

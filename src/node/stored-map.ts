@@ -14,11 +14,9 @@ import {
 } from '../core/cluster-map/cluster-map.ts';
 import { membersAt } from '../core/cluster-map/member-address.ts';
 import { shardsProblem } from '../core/cluster-map/shards.ts';
-import { regionsFormat } from '../core/format-numbers.ts';
 import type { NodeId } from '../core/identity.ts';
 import { isLost } from '../membership/core/store-validity.ts';
 import { mayStartWithJoinedMap, mustDropBeforeAdopting } from '../reconfiguration/core/change-duties.ts';
-import { formatOfMap } from '../reconfiguration/core/map-format.ts';
 import type { UnownedRecords } from '../reconfiguration/rebalance/unowned-records.ts';
 import { IdentityError } from '../storage/stores/identity-format.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
@@ -47,16 +45,10 @@ export async function adoptStoredMap(
   if (joined !== undefined && mayStartWithJoinedMap(joined, map, hasServed)) {
     // If the store has missed a cleanup phase, `finishAdoption` saves the map.
     if (!hasServed || !mustDropBeforeAdopting(joined, map?.number ?? 1))
-      await identity.saveClusterMap(encodeMap(joined), formatOfMap(joined));
+      await identity.saveClusterMap(encodeMap(joined));
     map = joined;
   }
-  if (map === undefined || map.number === 1) {
-    // Saving a map with regions or shards locks out earlier releases. Map 1 is never saved, so lock them out here. The
-    // configuration may have them by mistake, so the node doesn't report this format to its peers.
-    const format = formatOfMap(layout.map);
-    if (format >= regionsFormat) identity.adoptLocalFormat(format);
-    return;
-  }
+  if (map === undefined || map.number === 1) return;
   requireMember(map, layout.self.id, config.storage.path);
   const { replicaId, former } = identity;
   if (isLost(map, { replicaId, formerReplicaId: former?.replicaId ?? 0 }))
@@ -97,7 +89,7 @@ export async function finishAdoption(
   await unownedRecords.drop(new AbortController().signal);
   // Save the map last, so that a crash repeats the deletion.
   await store.flush();
-  await store.identity.saveClusterMap(encodeMap(layout.map), formatOfMap(layout.map));
+  await store.identity.saveClusterMap(encodeMap(layout.map));
 }
 
 /** Throws IdentityError if the node isn't a member in the map that is stored at `path`. */

@@ -12,44 +12,31 @@ import { adoptStoredMap } from './stored-map.ts';
 
 const hash = await loadHash64();
 
-/** Starts a single member on a store that has the map `stored`, and returns the resulting map and whether 0.2.0 rejects the store. */
-async function start(
-  member: string,
-  stored?: ClusterMap,
-): Promise<{ readonly map: ClusterMap; readonly isLocked: boolean }> {
+/** Starts a single member on a store that has the map `stored`, and returns the resulting map. */
+async function start(member: string, stored?: ClusterMap): Promise<ClusterMap> {
   const { config } = parseConfig({
     flags: [{ path: 'members', value: [parseMemberFlag(member)], name: '--member' }],
   });
   const layout = new ClusterLayout(config, hash);
-  const engine = openMemoryEngine();
-  const open = (release = {}) =>
-    openDataStore(
-      { env: systemEnv(), openEngine: async () => engine, onCommit: () => {} },
-      {
-        kind: 'memory',
-        path: 'data',
-        integrityCheck: 'quick',
-        hintBytesMax: 1,
-        clusterId: 'c',
-        nodeId: config.node,
-        partitionCount: layout.partitions,
-        ...release,
-      },
-    );
-  const { identity } = await open();
-  if (stored !== undefined) await identity.saveClusterMap(encodeMap(stored), 10);
+  const { identity } = await openDataStore(
+    { env: systemEnv(), openEngine: async () => openMemoryEngine(), onCommit: () => {} },
+    {
+      kind: 'memory',
+      path: 'data',
+      integrityCheck: 'quick',
+      hintBytesMax: 1,
+      clusterId: 'c',
+      nodeId: config.node,
+      partitionCount: layout.partitions,
+    },
+  );
+  if (stored !== undefined) await identity.saveClusterMap(encodeMap(stored));
   await adoptStoredMap({ layout, log: silentLogger() } as Foundation, identity, config, undefined);
-  await identity.endCleanly();
-  const failure = await open({ newestFormat: 9 }).catch((error) => error);
-  return { map: layout.map, isLocked: failure.code === 'newer-format' };
+  return layout.map;
 }
 
-test('a founding member locks out earlier releases only if it has a region', async () => {
-  expect([(await start('eu/e1@host')).isLocked, (await start('e1@host')).isLocked]).toEqual([true, false]);
-});
-
 test('a member may omit its region from the configuration, but not change it', async () => {
-  const stored = { ...(await start('eu/e1@host')).map, number: 2 };
-  expect((await start('e1@host', stored)).map).toEqual(stored);
+  const stored = { ...(await start('eu/e1@host')), number: 2 };
+  expect(await start('e1@host', stored)).toEqual(stored);
   await expect(start('us/e1@host', stored)).rejects.toThrow("A member's region never changes");
 });

@@ -5,51 +5,37 @@
  */
 
 import { areForeign, areForeignPeers } from '../core/cluster-uid.ts';
-import { firstFormat } from '../core/format-numbers.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
+import { isTooOld, tooOldText } from '../previous-release/oldest-peer.ts';
 
 /** The supported protocol versions. Raise `oldest` only when no supported release still needs that version. */
-export const peerProtocol = { oldest: 3, newest: 3 } as const;
+export const peerProtocol = { oldest: 3, newest: 4 } as const;
 
-/** The handshake fields that describe a release. Older releases omit some of them, so defaults apply. */
-type Release = Pick<
-  Hello,
-  | 'nodeId'
-  | 'softwareVersion'
-  | 'protocolVersion'
-  | 'newestProtocolVersion'
-  | 'storageFormat'
-  | 'newestStorageFormat'
->;
-
-/**
- * Returns this release's handshake fields. Default values are omitted, so that the handshake looks like that of an older release.
- */
+/** Returns the handshake fields that describe this release and its store. */
 export function compatibilityOf(formats: {
   readonly holds: number;
   readonly reads: number;
 }): Pick<Hello, 'protocolVersion' | 'newestProtocolVersion' | 'storageFormat' | 'newestStorageFormat'> {
-  const { oldest, newest } = peerProtocol;
-  const unless = (usual: number, value: number): number => (value === usual ? 0 : value);
   return {
-    protocolVersion: oldest,
-    newestProtocolVersion: unless(oldest, newest),
-    storageFormat: unless(firstFormat, formats.holds),
-    newestStorageFormat: unless(firstFormat, formats.reads),
+    protocolVersion: peerProtocol.oldest,
+    newestProtocolVersion: peerProtocol.newest,
+    storageFormat: formats.holds,
+    newestStorageFormat: formats.reads,
   };
 }
 
 /** Returns the protocol version that two nodes use, or `undefined` if they have none in common. */
-export function commonProtocol(one: Release, other: Release): number | undefined {
+export function commonProtocol(one: Hello, other: Hello): number | undefined {
   const newest = Math.min(newestProtocolOf(one), newestProtocolOf(other));
   return newest >= Math.max(one.protocolVersion, other.protocolVersion) ? newest : undefined;
 }
 
 /** Returns the reason that the releases or the clusters of two nodes are incompatible, or `undefined` if they are compatible. */
 export function incompatibility(one: Hello, other: Hello): string | undefined {
+  const old = [one, other].find(({ softwareVersion }) => isTooOld(softwareVersion));
+  if (old !== undefined) return tooOldText(old);
   if (commonProtocol(one, other) === undefined)
     return `peer protocol versions differ: ${protocolsOf(one)}, ${protocolsOf(other)}`;
-  // An older release never gets the UID, so its store would soon look like that of another cluster.
   return unreadable(one, other) ?? unreadable(other, one) ?? foreignness(one, other);
 }
 
@@ -71,8 +57,8 @@ function foreignness(one: Hello, other: Hello): string | undefined {
  * as corrupt, and ask the other replicas to replace it.
  */
 function unreadable(reader: Hello, holder: Hello): string | undefined {
-  const reads = newestFormatOf(reader);
-  const holds = formatOf(holder);
+  const reads = reader.newestStorageFormat;
+  const holds = holder.storageFormat;
   if (holds <= reads) return undefined;
   return (
     `${nameOf(reader)} reads storage formats up to ${reads}, but the cluster has started writing format ${holds}: ` +
@@ -81,25 +67,18 @@ function unreadable(reader: Hello, holder: Hello): string | undefined {
   );
 }
 
-export function formatOf({ storageFormat }: Release): number {
-  return storageFormat || firstFormat;
-}
-
-export function newestFormatOf({ newestStorageFormat }: Release): number {
-  return newestStorageFormat || firstFormat;
-}
-
-function newestProtocolOf({ protocolVersion, newestProtocolVersion }: Release): number {
+/** A node that supports only one version may omit the newest. */
+function newestProtocolOf({ protocolVersion, newestProtocolVersion }: Hello): number {
   return newestProtocolVersion || protocolVersion;
 }
 
-function protocolsOf(release: Release): string {
+function protocolsOf(release: Hello): string {
   const { protocolVersion } = release;
   const newest = newestProtocolOf(release);
   const versions = newest === protocolVersion ? `${newest}` : `${protocolVersion} to ${newest}`;
   return `${versions} on ${nameOf(release)}`;
 }
 
-function nameOf({ nodeId, softwareVersion }: Release): string {
+function nameOf({ nodeId, softwareVersion }: Hello): string {
   return `${JSON.stringify(nodeId)} (${softwareVersion})`;
 }

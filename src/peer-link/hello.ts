@@ -101,7 +101,7 @@ export function rejectionIn(
   if (self.nodeId !== peer) {
     return `the node at ${address} is ${quoted(self.nodeId)}, not ${quoted(peer)}: check both addresses in the configuration`;
   }
-  // Check on this side too, because a peer that runs an older release may not detect the incompatibility.
+  // Check on this side too, because a peer that runs another release may not detect the incompatibility.
   return incompatibility(self, own);
 }
 

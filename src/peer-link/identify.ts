@@ -10,7 +10,7 @@ import type { PeerAddress } from './peer-sockets.ts';
  * Calls back once with the handshake of the node at the address, or with `undefined` if no node responds in time. Returns a
  * function that cancels the request.
  *
- * The request is a heartbeat without a handshake. On every release, the node rejects such a request without side effects, and
+ * The request is a heartbeat without a handshake. The node rejects such a request without side effects, and
  * identifies itself in the rejection.
  */
 export function identify(

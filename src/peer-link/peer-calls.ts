@@ -27,8 +27,8 @@ export type ReplyTo<Name extends CallName> = Extract<
   { readonly $case: (typeof table)[Name]['reply'] }
 >['value'];
 
-/** The calls that every release supports. Don't add new calls to this list. */
-export type OriginalCallName =
+/** The calls that every server must have a handler for. */
+export type RequiredCallName =
   | 'read'
   | 'merge'
   | 'forwarded'

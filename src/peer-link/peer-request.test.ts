@@ -39,7 +39,6 @@ test.each<CallOutcome>([
 });
 
 test.each([
-  ['a kind of call that this node does not know', true],
   ['this node does not support this kind of call', true],
   ['the key is not in a linearizable bucket', false],
 ])('the error "%s" means that a call is unsupported: %s', (message, expected) => {

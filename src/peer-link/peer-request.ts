@@ -31,18 +31,9 @@ export function request<Name extends CallName>(
   });
 }
 
-/** Release 0.2.0 sends the first message, and later releases send the second. */
-const unsupportedMessages: readonly string[] = [
-  'a kind of call that this node does not know',
-  'this node does not support this kind of call',
-];
-
-/**
- * Returns true if the peer's release predates the call. Earlier releases have no error code for this case, so
- * the check uses the error message.
- */
+/** Returns true if the peer's release predates the call. The protocol has no error code for this case, so the text must not change. */
 export function isUnsupported(failure: RequestFailure): boolean {
-  return failure.kind === 'error' && unsupportedMessages.includes(failure.error.message);
+  return failure.kind === 'error' && failure.error.message === 'this node does not support this kind of call';
 }
 
 /** Checks that a reply has the right type for its call. If it doesn't, the outcome of the call is unknown. */

@@ -5,7 +5,7 @@ import type { StreamAddresses } from '../env/network.ts';
 import type { Hello, TraceContext } from '../gen/kindred/peer/v1/peer.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import type { AcceptorDependencies, AcceptorOptions } from './acceptor.ts';
-import type { BatchedCallName, CallName, CallOf, OriginalCallName, ReplyBody } from './peer-calls.ts';
+import type { BatchedCallName, CallName, CallOf, ReplyBody, RequiredCallName } from './peer-calls.ts';
 import type { WanTrafficOf } from './wan-traffic.ts';
 
 export interface CallContext {
@@ -60,11 +60,8 @@ type Handlers = {
   >;
 };
 
-/**
- * The handlers for the entries of `peerCalls`. A call without a handler gets the same error that an older release would return for
- * an unknown call.
- */
-export type PeerCallHandlers = Pick<Handlers, OriginalCallName> & Partial<Omit<Handlers, OriginalCallName>>;
+/** The handlers for the entries of `peerCalls`. A call without a handler gets the same error as an unknown call. */
+export type PeerCallHandlers = Pick<Handlers, RequiredCallName> & Partial<Omit<Handlers, RequiredCallName>>;
 
 /** Cumulative statistics. Callers must not modify them. */
 export type PeerServerCounters = typeof initialCounters;

@@ -7,3 +7,11 @@ export const oldestPeerRelease = '0.8.0';
 export function isTooOld(release: string): boolean {
   return /^0\.[0-7]\./.test(release);
 }
+
+/** Explains why a node that `isTooOld` is rejected. */
+export function tooOldText(node: { readonly nodeId: string; readonly softwareVersion: string }): string {
+  return (
+    `${node.nodeId} runs release ${node.softwareVersion}, but this release works only with ${oldestPeerRelease} and later. ` +
+    `Upgrade every member to ${oldestPeerRelease} first`
+  );
+}

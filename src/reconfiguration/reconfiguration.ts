@@ -6,7 +6,6 @@ import type { NodeId } from '../core/identity.ts';
 import { yieldToEventLoop } from '../env/async.ts';
 import type { BackgroundService } from '../env/background-service.ts';
 import type { ChangeProgress, Hello, ReadChange } from '../gen/kindred/peer/v1/peer.ts';
-import type { ClusterVersion } from '../membership/cluster-version.ts';
 import type { Peers } from '../membership/peers.ts';
 import type { Logger } from '../observe/log.ts';
 import { logFailure } from '../storage/log-failure.ts';
@@ -26,7 +25,6 @@ export interface ReconfigurationDependencies
     Pick<MapFreshnessDependencies, 'config'>,
     Pick<NodeContext, 'env' | 'clusterTime' | 'log' | 'layout' | 'store'> {
   readonly peers: Peers;
-  readonly version: ClusterVersion;
   readonly changePart: Pick<ChangePart, 'progress' | 'dropObsolete'>;
   readonly storeSync: { respond(call: ReadChange, caller: NodeId): Partial<ChangeProgress> };
 }
@@ -55,7 +53,6 @@ export class Reconfiguration implements BackgroundService {
       ...shared,
       prepare: (map) => layout.prepare(map, () => yieldToEventLoop(env.timers)),
       dropObsolete: (map) => changePart.dropObsolete(map),
-      onFormatRaised: () => peers.recheck(),
     });
     this.fetcher = new MapFetcher({ ...shared, keeper });
     this.calls = {

@@ -5,7 +5,6 @@ import { partial } from '../../test/support/fakes/partial.ts';
 import { recordCacheOf } from '../../test/support/services/record-cache.ts';
 import { stampOf } from '../core/cluster-map/stamp.ts';
 import type { AskedKey } from '../core/cluster-map/voting-stores.ts';
-import { linearizableFormat } from '../core/format-numbers.ts';
 import { partitionId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { absentSince } from '../core/linearizable/linearizable-record.ts';
@@ -27,7 +26,7 @@ async function openAcceptor(roundsFrom: () => number = () => 0): Promise<Lineari
   const shared = { engine, crc32, env, commit: new GroupCommit({ engine, env }) };
   const changes = { changed: () => undefined, isWalked: () => false };
   const pending = new PendingRecords(new RecordStore(shared), changes, recordCacheOf(1_000));
-  const promises = await openPromiseStore(shared, linearizableFormat);
+  const promises = await openPromiseStore(shared);
   return new LinearizableRecords({
     diskGuard: { checkAccept: () => {}, isFull: false, problem: '' },
     pending,

@@ -74,15 +74,7 @@ export interface ReplicaDependencies {
   readonly clusterMicros: () => number;
   /** Returns true if no majority backs the latest result of `clusterMicros`. */
   readonly isTimeInDoubt: () => boolean;
-  /** Returns true if the cluster allows CRDT values. */
-  readonly hasStates: () => boolean;
   readonly crdtUse: { readonly hasHeldCrdts: boolean; noteCrdt(): void };
-  /** Returns true if the cluster writes storage format 14. */
-  readonly hasTouches: () => boolean;
-  /** See `UpdateRules.hasOlderMember`. */
-  readonly hasOlderMember: () => boolean;
-  /** See `WriteRules.hasSilentMember`. */
-  readonly hasSilentMember?: () => boolean;
   /** Returns true if the bucket has reached its storage quota. */
   readonly isFull: (bucket: string) => boolean;
   readonly diskGuard: Pick<DiskGuard, 'checkWrite' | 'checkMerge'>;
@@ -438,14 +430,9 @@ export class Replica {
       requests: { memory: this.#deps.requests, recordKey: key.recordKey },
       peers: peers ?? 'unread',
       needsMajority,
-      hybridMicros: this.#deps.clock.last,
-      hasSilentMember: this.#deps.hasSilentMember,
       attempt,
       isSettled: held !== undefined && this.#deps.hidden?.isSettled(key, held) === true,
-      hasStates: this.#deps.hasStates(),
       isPlainStore: !this.#deps.crdtUse.hasHeldCrdts,
-      hasTouches: this.#deps.hasTouches(),
-      hasOlderMember: this.#deps.hasOlderMember,
       membersMax: this.#options.membersMax,
       tick: (after) => this.#deps.clock.tick(after),
     };

@@ -7,7 +7,6 @@ import { contextBytesMax, contextLength } from '../../src/core/causality/record-
 import { type ClusterMap, encodeMap } from '../../src/core/cluster-map/cluster-map.ts';
 import { closedEpochsFormat } from '../../src/core/format-numbers.ts';
 import { type NodeParts, wireNode } from '../../src/node/wiring.ts';
-import { formatOfMap } from '../../src/reconfiguration/core/map-format.ts';
 import { openMemoryEngine } from '../../src/storage/engines/memory.ts';
 import { pauseFreeEnv } from '../support/clusters/pause-free-env.ts';
 import { MemoryNetwork } from '../support/fakes/memory-network.ts';
@@ -72,7 +71,7 @@ async function replace(at: number): Promise<void> {
   const next = { ...map, number: map.number + 1, lost: [...map.lost, store.identity.replicaId] };
   for (const other of nodes) {
     if (other === nodes[at]) continue;
-    await other.store.identity.saveClusterMap(encodeMap(next), formatOfMap(next));
+    await other.store.identity.saveClusterMap(encodeMap(next));
     other.layout.adopt(next);
   }
   nodes[at] = await start(at + 1, next);

@@ -165,7 +165,6 @@ function play(steps: readonly Step[], isPlain: boolean, policy: Policy): readonl
         tick: (after) => Math.max(now, after + 1),
         membersMax: 100,
         peers: 'quorum',
-        hasTouches: true,
       });
       if (decision.kind === 'write') record = decision.record;
     }

@@ -115,7 +115,6 @@ function played(policy: ConflictPolicy, steps: readonly Step[], retries: boolean
           own: own(step.at),
           nowMicros: time,
           tick,
-          hasTouches: true,
         });
         if (decision.kind === 'rejected') break;
         held[step.at] = decision.record;

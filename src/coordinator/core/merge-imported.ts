@@ -52,7 +52,7 @@ export function mergeImported(
 ): ImportDecision {
   const snapshot = snapshotDot(imported);
   const lead = snapshot === undefined ? 0 : snapshot.counter - counterOf(held?.clock ?? emptyClock, snapshot);
-  // Release 0.5.0 didn't raise counters, so an earlier snapshot could win over one that it stored.
+  // A stored snapshot's counters may not have been raised, so an earlier snapshot could win a merge with it.
   if (lead < 0) return { kind: 'contained' };
   const raised = snapshot !== undefined && lead > 0 ? withRaisedCounters(imported, snapshot) : imported;
   // The record may come from a bucket with siblings, while this bucket is last-write-wins.

@@ -5,7 +5,6 @@
 
 import { covers, type Dot, emptyClock, sameDot, withDot } from './clocks.ts';
 import { latestWrittenAt, nextDot, withKnownEpochs } from './coordinated-write.ts';
-import { touchByCopying } from './legacy-touch.ts';
 import { mustRead } from './read-first.ts';
 import {
   type CausalContext,
@@ -42,7 +41,6 @@ export function decideTouch(
     !local.versions.every((one) => hasSeenRequest(one, local.versions, rules.requests, hasSeen))
   )
     return { kind: 'rejected', why: 'conflict' };
-  if (rules.hasTouches !== true) return touchByCopying(local, current, intent, rules);
 
   const dot = nextDot(local, seen, rules.own);
   const writtenAt = rules.tick(latestWrittenAt(seen, local));
@@ -65,8 +63,8 @@ function onlyValue(record: VersionedRecord, nowMicros: number): Version | undefi
 }
 
 /**
- * Returns the decision for a request ID that a touch has used before. The ID of a version doesn't prevent the touch, because that
- * version may be the copy that the first attempt made before the format switch.
+ * Returns the decision for a request ID that a touch has used before. The ID of a version doesn't prevent the touch, because a
+ * stored touch may be a copy of the value, from before format 14.
  */
 function replay(
   local: VersionedRecord,

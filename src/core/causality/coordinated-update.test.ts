@@ -196,18 +196,18 @@ test('a delete waits until the replica has reached its context', () => {
   const { context } = a;
   b.update([count(1n)]);
   expect(b.write(undefined, seen(context))).toBe('must-read');
-  // A replica without the key catches up once if keys may hold counters.
+  // A replica without the key catches up once, because the key may hold a counter.
   const c = new Replica(3);
-  const asking = { peers: 'unread', hasStates: true } as const;
+  const asking = { peers: 'unread' } as const;
   expect(c.write(undefined, seen(context), asking)).toBe('must-read');
-  expect(c.write(undefined, seen(context), { peers: 'unread', hasStates: false })).toBe('write');
+  expect(c.write(undefined, seen(context), { peers: 'quorum' })).toBe('write');
   // The counter still restarts at 0 after such a delete.
   c.take(a);
   expect([c.shown, c.update([count(1n)]), c.shown]).toEqual(['deletion', 'write', '1']);
 });
 
 test('a blind delete also covers the state of the other replicas', () => {
-  const asking = { peers: 'unread', hasStates: true } as const;
+  const asking = { peers: 'unread' } as const;
   const [a, b] = [new Replica(1), new Replica(2)];
   a.update([count(5n)]);
   expect(b.write(undefined, overwrite, asking)).toBe('must-read');
@@ -227,7 +227,7 @@ test('a blind delete also covers the state of the other replicas', () => {
 });
 
 test('a put with a context does not replace a counter that its replica has missed', () => {
-  const asking = { peers: 'unread', hasStates: true } as const;
+  const asking = { peers: 'unread' } as const;
   const [a, b] = [new Replica(1), new Replica(2)];
   a.update([count(5n)]);
   expect(b.write(member('x'), seen(a.context), asking)).toBe('must-read');
@@ -415,7 +415,7 @@ describe.for(['siblings', 'last-write-wins'] as const)(
         requestId: undefined,
       } as const;
       return {
-        touch: (expiresAt: number | undefined) => a.decide({ ...touch, expiresAt }, { hasTouches: true }),
+        touch: (expiresAt: number | undefined) => a.decide({ ...touch, expiresAt }),
         remove: () => a.write(undefined, causality),
         /** Returns the expiry of the new version. */
         update: (nowMicros = now) => {

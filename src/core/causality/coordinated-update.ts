@@ -86,10 +86,9 @@ export function decideUpdate(
   const hasSeen = (change: Dot): boolean => context === undefined || contextCovers(seen, change);
   // Drop old removed counters only before adding new ones, so that the latest removals have time to reach all replicas.
   const isClearing = state !== undefined && !isTouch && (!lives || removes);
-  const start =
-    isClearing && rules.hasOlderMember?.() !== true
-      ? { ...state, fields: withoutRemovedCounters(state.fields, rules.membersMax) }
-      : state;
+  const start = isClearing
+    ? { ...state, fields: withoutRemovedCounters(state.fields, rules.membersMax) }
+    : state;
   const next = updateState(start, intent, { dot, writtenAt, hasSeen }, rules.nowMicros);
   const size = liveSizeOf(next.fields);
   const grows = size > (startsOver ? 0 : liveSizeOf(state?.fields ?? []));

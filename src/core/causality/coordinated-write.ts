@@ -84,7 +84,7 @@ export function decideWrite(
     ? backdated(seen, held, intent, rules)
     : rules.tick(latestWrittenAt(seen, local));
   if (writtenAt > (intent.startByMicros ?? writtenAt)) return { kind: 'rejected', why: 'late' };
-  const storesSum = rules.hasTouches === true && intent.expiry.kind !== 'never';
+  const storesSum = intent.expiry.kind !== 'never';
   // A replica that lacks what the client has read may hold an older value, whose expiry is obsolete.
   const inherits = intent.inheritsExpiry === true && clockReaches(known, seen);
   const inherited = inherits ? valuesToInherit(held, hasSeen, rules.nowMicros) : noVersions;

@@ -54,8 +54,6 @@ export type Room =
   | { readonly kind: 'made'; readonly record: VersionedRecord }
   | { readonly kind: 'must-read' | 'none' };
 
-const wallResolutionMicros = 1_000;
-
 /** Returns false if the write can be decided from `local`. */
 export function mustRead(
   local: VersionedRecord | undefined,
@@ -141,14 +139,7 @@ function needOfWrite(
   local: VersionedRecord | undefined,
   intent: WriteIntent,
   { reported, seen }: Contexts,
-  {
-    bucket: { conflictPolicy },
-    nowMicros,
-    hybridMicros = 0,
-    hasSilentMember,
-    hasStates,
-    isPlainStore,
-  }: WriteRules,
+  { bucket: { conflictPolicy }, nowMicros, isPlainStore }: WriteRules,
 ): Need {
   const { value, causality, expiry } = intent;
   const known = local?.clock ?? emptyClock;
@@ -165,20 +156,17 @@ function needOfWrite(
     return 'missing-write';
   // The put would erase a CRDT that only looks expired if this replica has missed a touch.
   if (value !== undefined && isExpiredState(local?.state, nowMicros)) return 'quorum';
-  if (value === undefined && hasStates === true) {
+  if (value === undefined) {
     // A delete records a counter's total, so it needs a quorum unless it knows that the key has no counter.
     const deletesAll = causality.kind === 'blind' && causality.mode === 'overwrite';
-    // Every new cluster allows CRDTs, and one that doesn't use them must still accept a delete at ONE during an outage.
+    // A cluster that doesn't use CRDTs must still accept a delete at ONE during an outage.
     if (deletesAll && local === undefined && isPlainStore === true) return 'best-effort';
     if (deletesAll ? local === undefined || hasState : isBehind && !hasValue(local)) return 'quorum';
   }
   // The write must not replace a counter that it lacks, and only the replicas know which writes a compacted epoch covers.
-  if ((isBehind && hasStates === true) || (hasSiblings && seen !== reported)) return 'replicas';
+  if (isBehind || (hasSiblings && seen !== reported)) return 'replicas';
   // Timestamps can't order two backdated writes, so this replica must know about an earlier one.
   if (!hasSiblings && intent.keepsLater === true) return 'best-effort';
-  // A restart of an earlier release puts the hybrid clocks ahead, and such a member doesn't report that it has outranked a put.
-  if (!hasSiblings && hybridMicros > nowMicros + wallResolutionMicros && hasSilentMember?.())
-    return 'own-level';
   const keepsExpiry =
     intent.inheritsExpiry === true ||
     expiry.kind === 'keep' ||

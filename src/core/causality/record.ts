@@ -9,8 +9,8 @@
  * `mergeRecords` is commutative, associative and idempotent, and its result descends from both arguments, so replicas converge.
  * They always exchange whole records, because a lone version would leave a gap in the clock and silently discard a value (I3).
  *
- * Before release 0.4.0, a stale read from the `lsm` engine could make a replica reuse a dot and violate I2. If two versions have the
- * same dot, a merge keeps the later one, so that those replicas converge too.
+ * `record-laws.ts` asserts the invariants before a replica stores a record. A migrated store or a backup may still violate I2. If two
+ * versions have the same dot, a merge keeps the later one, so that those replicas converge too.
  *
  * See `closed-epochs.ts` for clock compaction, and `request-memory.ts` for the duplicate versions that retries create.
  */

@@ -56,7 +56,7 @@ export interface RememberedAttempt {
   readonly writtenAt: number;
 }
 
-/** What a replica reports about a request ID. Releases before 0.7.0 don't report the fingerprint. */
+/** What a replica reports about a request ID. */
 export interface FoundAttempt {
   readonly dot: Dot;
   readonly fingerprint?: number | undefined;
@@ -339,7 +339,7 @@ export function hasSeenRequest(
  * - The clock of a version from another request covers D.
  * - The clock of `a` or `b` covers D, but that record holds neither D nor a duplicate with a smaller dot.
  *
- * The check for a smaller dot is needed because release 0.1 drops all duplicates except the one with the smallest dot. If the
+ * The check for a smaller dot is needed because a stored record may have lost all duplicates except the one with the smallest dot. If the
  * dropped duplicates counted as superseded, the only remaining version of the write would be removed too.
  */
 export function withoutReplaced(

@@ -50,8 +50,8 @@ function decideByKind(
  * A counter that has changed since a delete's context was read keeps its whole count. The delete therefore fails, unless its caller has
  * asked to keep later writes. A counter that was added since the read just survives, like any other concurrent write.
  *
- * A delete that leaves a counter and removes nothing also fails. Releases up to 0.7.0 drop a counter's first dots when they change it,
- * after which it looks like a new one.
+ * A delete that leaves a counter and removes nothing also fails. A stored counter may lack its first dots, and it then looks like
+ * a new one.
  */
 function unlessCounterRemains(
   decision: WriteDecision,

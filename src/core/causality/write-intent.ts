@@ -13,7 +13,7 @@ export type Causality =
 
 /**
  * `keep` uses the latest expiry among the versions that the write supersedes. `mayBeKept` marks a time that the writer may have copied
- * from its read, as the updates of clients up to 0.7.0 do. Such a time doesn't undo a touch that has extended the value since that read.
+ * from its read. Such a time doesn't undo a touch that has extended the value since that read.
  */
 export type Expiry =
   | { readonly kind: 'at'; readonly micros: number; readonly mayBeKept?: boolean }
@@ -107,16 +107,8 @@ export interface WriteRules {
   readonly peers?: 'unread' | 'unreachable' | 'asked' | 'quorum' | undefined;
   /** True if the write's level requires a majority, and this replica alone isn't one. */
   readonly needsMajority?: boolean;
-  /** The latest time that this node's hybrid clock has issued or adopted. */
-  readonly hybridMicros?: number;
-  /** Returns true if a member doesn't report that it has outranked a write. */
-  readonly hasSilentMember?: (() => boolean) | undefined;
   /** An earlier attempt at this request, reported by another replica. */
   readonly attempt?: FoundAttempt | undefined;
-  /** True if the cluster writes storage format 14. */
-  readonly hasTouches?: boolean;
-  /** True if keys in this cluster may hold CRDTs. */
-  readonly hasStates?: boolean;
   /** True if this replica has never stored a CRDT under any key. */
   readonly isPlainStore?: boolean;
   /** True if the local record was deleted or expired more than a grace period ago, and every replica has received it. */
@@ -143,8 +135,6 @@ export interface UpdateIntent extends Update {
 export interface UpdateRules extends WriteRules {
   /** The maximum total number of members and fields in a value. */
   readonly membersMax: number;
-  /** Returns true if a member runs a release that would keep the counters which this one drops. */
-  readonly hasOlderMember?: () => boolean;
 }
 
 /** A touch of a plain value. */

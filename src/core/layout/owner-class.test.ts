@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { formatOfMap } from '../../reconfiguration/core/map-format.ts';
 import type { Arrangement } from '../cluster-map/cluster-map.ts';
 import type { Bucket } from './bucket.ts';
 import { copiesMax, copiesOf, ownerClass, ownerClasses } from './owner-class.ts';
@@ -32,6 +31,4 @@ test('a bucket whose N is changing gets a separate class and needs a newer forma
   expect([a, c]).toEqual([3, 5]);
   expect([a, c]).not.toContain(b);
   expect([...ownerClasses({ present: other, change: undefined }).values()]).toEqual([3, 5, 5]);
-  expect(formatOfMap({ present, change })).toBe(3);
-  expect(formatOfMap({ present, change: { step: 'copy', other: present } })).toBe(2);
 });

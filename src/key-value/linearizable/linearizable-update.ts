@@ -37,7 +37,7 @@ export async function updateLinearizable(
   const choices = writeChoices({ causality, options }, key, {
     tokens,
     isRetry: how.isRetry,
-    ...requestSumOf(asked.fingerprint, asked.ttl, node.version),
+    ...requestSumOf(asked.fingerprint, asked.ttl),
   });
   const condition = choices.from === 'context' ? choices.condition : undefined;
   let rejected: OperationError | UncountedTotal | undefined;

@@ -43,7 +43,6 @@ export async function putLinearizable(
   const { body, otherBody } = requestSumOf(
     hasRequestId(request) ? bodySum('put', encoded) : 0,
     request.expiry,
-    node.version,
   );
   const choices = writeChoices(request, key, { tokens: node.tokens, isRetry: how.isRetry, body, otherBody });
   const content = encodeContent({ kind: 'plain', value: encoded });
@@ -99,7 +98,7 @@ export async function touchLinearizable(
   const { tokens, metrics } = node;
   const { context, expiry, options } = request;
   const causality = { $case: 'context', value: context } as const;
-  const asked = { tokens, isRetry: how.isRetry, ...requestSumOf(bodySum('touch'), expiry, node.version) };
+  const asked = { tokens, isRetry: how.isRetry, ...requestSumOf(bodySum('touch'), expiry) };
   const choices = writeChoices({ causality, options }, key, asked);
   // Use the condition only if it comes from a context. The blind write mode REJECT also implies a condition (that the key is
   // absent), but that condition must not apply to a touch.

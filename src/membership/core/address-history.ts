@@ -43,7 +43,7 @@ export interface AddressHistory {
   readonly abandoned: readonly Place[];
   /** Oldest first. */
   readonly sightings: readonly Sighting[];
-  /** The `DirectoryMark.location` at the last start. Release 0.6.0 omits it. */
+  /** The `DirectoryMark.location` at the last start. It is absent if it couldn't be determined. */
   readonly location?: string | undefined;
   /** The IP addresses, by node ID, that the store with this ID was dialing instead of names. Absent if there were none. */
   readonly learned?:

@@ -5,7 +5,8 @@
 
 import { expect, test } from 'vitest';
 import { SeededRandom } from '../../../test/support/fakes/seeded-random.ts';
-import { encodeFormatEntry, formatsIn, impliedFormat, nextFormats } from './storage-format.ts';
+import { baseFormat } from '../../core/format-numbers.ts';
+import { encodeFormatEntry, formatsIn, nextFormats } from './storage-format.ts';
 
 type Rule = 'held-by-all' | 'refuse-older' | 'adopt' | 'cut-older' | 'refuse-directory';
 
@@ -26,7 +27,7 @@ interface Member {
 function run(seed: number, without: Rule | undefined): number | undefined {
   const random = new SeededRandom(seed);
   const count = random.between(2, 4);
-  const members = Array.from({ length: count }, (): Member => empty(count, 1));
+  const members = Array.from({ length: count }, (): Member => empty(count, baseFormat));
   const links = new Set<string>();
   const linkOf = (a: number, b: number): string => `${Math.min(a, b)} ${Math.max(a, b)}`;
   const isIncompatible = (a: Member, b: Member): boolean => a.holds > b.reads || b.holds > a.reads;
@@ -47,7 +48,7 @@ function run(seed: number, without: Rule | undefined): number | undefined {
       if (random.percent(70)) return false;
       stop(at);
       const member = members[at] as Member;
-      const reads = random.between(1, 3);
+      const reads = baseFormat + random.below(3);
       if (member.holds > reads && without !== 'refuse-directory') {
         member.reads = 0;
         return false;
@@ -62,7 +63,7 @@ function run(seed: number, without: Rule | undefined): number | undefined {
       if (random.percent(80)) return false;
       stop(at);
       const { generation } = members[at] as Member;
-      members[at] = { ...empty(count, random.between(1, 3)), generation: generation + 1 };
+      members[at] = { ...empty(count, baseFormat + random.below(3)), generation: generation + 1 };
       return false;
     },
     // Perform a handshake.
@@ -91,7 +92,7 @@ function run(seed: number, without: Rule | undefined): number | undefined {
           ? []
           : formatsIn(member.heard[other], links.has(linkOf(at, other)) ? running : undefined),
       );
-      const { holds, writes } = nextFormats(member, [1, 2, 3], others);
+      const { holds, writes } = nextFormats(member, others);
       if (holds > member.holds) raise(at, holds);
       member.writes = without === 'held-by-all' ? holds : writes;
       return false;
@@ -119,7 +120,8 @@ function run(seed: number, without: Rule | undefined): number | undefined {
 }
 
 function empty(count: number, reads: number): Member {
-  return { generation: 1, reads, holds: 1, writes: 1, newest: 1, heard: new Array(count).fill(undefined) };
+  const formats = { holds: baseFormat, writes: baseFormat, newest: baseFormat };
+  return { generation: 1, reads, ...formats, heard: new Array(count).fill(undefined) };
 }
 
 const seeds = Array.from({ length: 5_000 }, (_, index) => index + 1);
@@ -135,35 +137,23 @@ test.each(['held-by-all', 'refuse-older', 'adopt', 'cut-older', 'refuse-director
   },
 );
 
-const formats = (reads: number, holds = 1, writes = 1) => ({ reads, holds, writes });
+const formats = (reads: number, holds = 14, writes = 14) => ({ reads, holds, writes });
 
 test.each([
-  ['nothing needs a format', [], [formats(14)], 1, 1],
-  ['every member reads a wanted format', [5], [formats(5), formats(14)], 5, 1],
-  ['a member reads only one of two wanted formats', [5, 14], [formats(13)], 5, 1],
-  ['a member is down', [5], [formats(14), formatsIn('5 1', undefined)], 1, 1],
-  ['one member has a format', [], [formats(14, 8), formats(14)], 8, 1],
-  ['all members have a format', [], [formats(14, 8), formats(14, 11)], 11, 8],
-  ['a member that is down has written a format', [], [formatsIn('8 1 8', undefined)], 8, 8],
-  ['a member writes a format that this release lacks', [], [formats(15, 15, 15)], 1, 1],
-])('the next formats if %s', (_, wanted, others, holds, writes) => {
-  expect(nextFormats(formats(14), wanted, others)).toEqual(formats(14, holds, writes));
+  ['there is no other member', [], 16, 16],
+  ['a member runs the previous release', [formats(16), formats(14, 1, 1)], 14, 14],
+  ['every member reads the format', [formats(16), formats(17)], 16, 14],
+  ['a member is down', [formats(16), formatsIn('16 1 14', undefined)], 14, 14],
+  ['one member has the format', [formats(16, 16), formats(16)], 16, 14],
+  ['all members have the format', [formats(16, 16), formats(16, 16)], 16, 16],
+  ['a member that is down has written the format', [formatsIn('16 1 16', undefined)], 16, 16],
+  ['a member writes a format that this release lacks', [formats(17, 17, 17), formats(14)], 14, 14],
+])('the next formats if %s', (_, others, holds, writes) => {
+  expect(nextFormats(formats(16), others)).toEqual(formats(16, holds, writes));
 });
 
 test("only the gossip entry of the current process shows a store's format", () => {
-  const holds = (entry: string | undefined) => formatsIn(entry, { reads: 14, generation: 7 }).holds;
-  expect([encodeFormatEntry(2, 7), encodeFormatEntry(2, 6), undefined, 'two'].map(holds)).toEqual([
-    2, 1, 1, 1,
-  ]);
-});
-
-test.each([
-  ['undecided', ['native', undefined], 13],
-  ['native', ['undecided'], 13],
-  ['native', [undefined, undefined], 1],
-  ['native', ['native', 'upgraded'], 1],
-  ['upgraded', ['native', 'native'], 1],
-  ['undecided', ['undecided'], 1],
-])('a store that is %s among %j has format %i from its founding', (own, others, format) => {
-  expect(impliedFormat(own, others)).toBe(format);
+  const holds = (entry: string | undefined) => formatsIn(entry, { reads: 16, generation: 7 }).holds;
+  const entries = [encodeFormatEntry(16, 7, 14), encodeFormatEntry(16, 6, 14), undefined, 'two'];
+  expect(entries.map(holds)).toEqual([16, 14, 14, 14]);
 });

@@ -248,8 +248,7 @@ export class Heartbeat {
     this.#wasSeenUp ||= response.callerDown !== true;
     const { env, onResponse } = this.#deps;
     const middleMicros = (sent.wallMicros + env.clock.wallMicros()) / 2;
-    // Fall back to the hybrid clock for older releases, which don't send their wall clock.
-    const peerMicros = response.wallClock || response.answeredAt;
+    const peerMicros = response.wallClock;
     onResponse({
       roundTripMs: env.clock.monotonicMs() - sent.monotonicMs,
       clockOffsetMicros: Math.round(peerMicros - middleMicros),

@@ -22,11 +22,9 @@ import {
   targetOf,
 } from '../../core/cluster-map/cluster-map.ts';
 import { clusterRecoveryAdvice } from '../../core/cluster-map/recovery-advice.ts';
-import { hasShards } from '../../core/cluster-map/shards.ts';
 import { type Electorate, nextElectorate } from '../../core/cluster-map/voters.ts';
 import type { DiskLevels } from '../../core/disk-reserve.ts';
 import { OperationError } from '../../core/failure.ts';
-import { clusterMapFormat, regionsFormat, shardsFormat } from '../../core/format-numbers.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { shortNames } from '../../core/layout/machines.ts';
@@ -49,7 +47,6 @@ import {
 import { planChange, startPlan } from '../core/change-plan.ts';
 import { abortChange, type MapDraft, nextStepOf } from '../core/change-steps.ts';
 import { lowDiskNotes } from '../core/full-replicas.ts';
-import { formatOfMap } from '../core/map-format.ts';
 import { mapWithAccess } from '../core/map-with-access.ts';
 import { plannedLosses } from '../core/region-loss.ts';
 import { type Rejection, rejected } from '../core/rejection.ts';
@@ -93,13 +90,6 @@ type MapChange = (map: ClusterMap, mayBeApplied: boolean) => BucketChange;
 /** The maximum number of attempts at a bucket or access change. If another proposal wins, the change is retried on the new map. */
 const attemptsMax = 5;
 
-/** The name of the feature that each storage format introduced, for error messages. */
-const featureNames: ReadonlyMap<number, string> = new Map([
-  [clusterMapFormat, 'cluster maps'],
-  [regionsFormat, 'regions'],
-  [shardsFormat, 'shards'],
-]);
-
 export class ClusterAdministration {
   readonly #deps: AdministrationDependencies;
   readonly #reports: MemberReports;
@@ -121,14 +111,7 @@ export class ClusterAdministration {
     if (planned.kind === 'rejected') return planned;
     const { next, moves } = planned;
     const lost = request.lost ?? [];
-    // Any member can apply a plan, so don't create one that a member with an older release would misread.
-    const needsSupport =
-      wish.nameRegion !== undefined || (!hasShards(map) && hasShards({ present: next, change: undefined }));
-    const obstacle =
-      lostRegionsProblem(this.#deps, wish, lost) ??
-      (needsSupport
-        ? this.#membersProblem(startPlan(map, request, planned, { nodes: lost, stores: [] }))
-        : undefined);
+    const obstacle = lostRegionsProblem(this.#deps, wish, lost);
     if (obstacle !== undefined) return obstacle;
     const joining = [...(wish.add ?? []), ...(wish.replace ?? []).map(([, by]) => by)];
     const addressProblem = await waitingNodes.addressProblem(joining);
@@ -377,26 +360,15 @@ export class ClusterAdministration {
     return rejected('state', 'another change was decided first; check the status and plan again');
   }
 
-  /** Checks that all members support the new map. A member on an older release would keep using its configuration file. */
+  /** Checks that this node is a member, and that the first map can get its votes. */
   #membersProblem(draft: MapDraft): Rejection | undefined {
     const { change } = draft;
-    const { layout, version, storeOf } = this.#deps;
+    const { layout, storeOf } = this.#deps;
     const { map, self } = layout;
     const members = memberIdsOf(map);
     if (!members.includes(self.id))
       return rejected('state', `${self.id} is no longer a member; send the request to another node`);
     const lost = change?.without ?? [];
-    const format = formatOfMap(draft);
-    const [obstacle] = version.obstaclesTo(format).filter(({ node }) => !lost.includes(node));
-    if (obstacle !== undefined) {
-      const { node, release } = obstacle;
-      const what = featureNames.get(format) ?? 'this kind of change';
-      const reason =
-        release === undefined
-          ? `${node} is down, and the first change of this kind requires every member; start it, or replace it and declare it lost`
-          : `${node} runs ${release}, which does not support ${what}; upgrade it first`;
-      return rejected('state', reason);
-    }
     return map.number === 1 ? firstVoteProblem(nextElectorate(layout, storeOf, lost), storeOf) : undefined;
   }
 }

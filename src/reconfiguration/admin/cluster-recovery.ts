@@ -10,13 +10,11 @@ import {
 } from '../../core/cluster-map/cluster-map.ts';
 import { shardsNamed } from '../../core/cluster-map/shards.ts';
 import { nextElectorate } from '../../core/cluster-map/voters.ts';
-import { closedEpochsFormat } from '../../core/format-numbers.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { machineOf, machinesNamed, shortNames } from '../../core/layout/machines.ts';
 import { regionsOf } from '../../core/layout/regions.ts';
 import { shellWord } from '../../core/shell-words.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
-import type { ClusterVersion } from '../../membership/cluster-version.ts';
 import type { MapFetcher } from '../cluster-map/map-fetcher.ts';
 import type { NextMap } from '../cluster-map/next-map.ts';
 import type { MapDraft } from '../core/change-steps.ts';
@@ -27,7 +25,6 @@ import { type Rejection, rejected } from '../core/rejection.ts';
 import type { ChangeSpec, RecoveredCluster, RecoveryRequest } from './administration.ts';
 
 export interface RecoveryDependencies {
-  readonly version: Pick<ClusterVersion, 'obstaclesTo'>;
   readonly layout: ClusterLayout;
   readonly next: Pick<NextMap, 'decide' | 'notify'>;
   /** Returns the handshake of another member's current process, or `undefined` if the member is down. */
@@ -211,7 +208,7 @@ function notLost(node: NodeId): Rejection {
 
 /** Returns a rejection if a survivor can't vote. */
 function survivorsProblem(
-  { layout: { self }, handshakeOf, version }: RecoveryDependencies,
+  { layout: { self }, handshakeOf }: RecoveryDependencies,
   map: ClusterMap,
   lost: readonly NodeId[],
 ): Rejection | undefined {
@@ -220,15 +217,7 @@ function survivorsProblem(
     if (id === self.id || lost.includes(id)) continue;
     if (handshakeOf(id) === undefined) return rejected('state', unreachableText(member));
   }
-  // Recovery was introduced together with this format, so a release that can't read the format can't vote.
-  const older = version.obstaclesTo(closedEpochsFormat).find(({ release }) => release !== undefined);
-  return (
-    older &&
-    rejected(
-      'state',
-      `${older.node} runs ${older.release}, which does not support recovery; upgrade it first`,
-    )
-  );
+  return undefined;
 }
 
 function unreachableText(member: MapMember): string {

@@ -1,6 +1,6 @@
 /**
  * Records members' new addresses in the cluster map. Running nodes find each other without the map (membership/peer-locator.ts),
- * but nodes that join later and nodes that run release 0.2.0 get addresses only from the map.
+ * but nodes that join later get addresses only from the map.
  */
 
 import type { NodeContext } from '../../context/node-context.ts';

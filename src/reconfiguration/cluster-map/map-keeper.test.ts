@@ -14,24 +14,20 @@ let layout: ClusterLayout;
 let keeper: MapKeeper;
 /** The pending map writes, oldest first. */
 let writes: { readonly text: string; readonly stored: () => void; readonly failed: (error: Error) => void }[];
-let raised: number[];
 let prepared: number[];
 const keeperIdentity = {
   replicaId: replicaId(1),
-  format: 1,
   mapVotes: undefined,
   saveMapVotes: async () => {},
 };
 beforeEach(() => {
   layout = new ClusterLayout(config, hash64);
   writes = [];
-  raised = [];
   prepared = [];
   const identity = {
     ...keeperIdentity,
     saveClusterMap: (text: string) =>
       new Promise<void>((resolve, reject) => {
-        identity.format = 2;
         writes.push({ text, stored: resolve, failed: reject });
       }),
   };
@@ -41,7 +37,6 @@ beforeEach(() => {
     storeOf: () => undefined,
     prepare: (map) => void prepared.push(map.number),
     dropObsolete: async () => {},
-    onFormatRaised: (format) => raised.push(format),
   });
 });
 
@@ -63,7 +58,6 @@ test('pauses requests while a map is being stored, and adopts the newest map', a
   await Promise.all(taken);
   expect(layout.serving).toBe(4);
   expect(writes.map(({ text }) => text)).toEqual([2, 4].map((number) => encodeMap(mapWith(number))));
-  expect(raised).toEqual([2]);
   await keeper.take(mapWith(3));
   expect(layout.version).toBe(4);
 });
@@ -81,7 +75,6 @@ test('drops obsolete data before storing a map, with requests paused', async () 
     },
     dropObsolete: async ({ number }) => void dropped.push([number, layout.serving]),
     storeOf: () => undefined,
-    onFormatRaised: () => {},
   });
   await own.take(mapWith(2));
   expect(dropped).toEqual([[3, 0]]);

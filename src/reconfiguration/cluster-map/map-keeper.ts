@@ -11,21 +11,15 @@ import { ReplicaError_Kind } from '../../gen/kindred/peer/v1/peer.ts';
 import { replicaError } from '../../peer-link/peer-calls.ts';
 import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
-import { formatOfMap } from '../core/map-format.ts';
 import { MapVoter, type MapVoterDependencies } from './map-voter.ts';
 
 export interface MapKeeperDependencies extends Pick<MapVoterDependencies, 'storeOf'> {
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'holdCalls' | 'adopt'>;
-  readonly identity: Pick<
-    IdentityStore,
-    'replicaId' | 'format' | 'mapVotes' | 'saveMapVotes' | 'saveClusterMap'
-  >;
+  readonly identity: Pick<IdentityStore, 'replicaId' | 'mapVotes' | 'saveMapVotes' | 'saveClusterMap'>;
   /** Does the slow work needed to adopt a map, before requests are paused. Also called for proposed maps that may not be chosen. */
   readonly prepare: (map: ClusterMap) => Promise<void> | void;
   /** Deletes data that must be gone before `map` is adopted. Requests are paused while it runs. Rejects with EngineError. */
   readonly dropObsolete: (map: ClusterMap) => Promise<void>;
-  /** Called when the storage format is raised, so that handshakes can announce it. */
-  readonly onFormatRaised: (format: number) => void;
 }
 
 export class MapKeeper {
@@ -34,13 +28,11 @@ export class MapKeeper {
   /** The newest known map, which may not be stored yet. */
   #newest: ClusterMap;
   #taking: Promise<void> | undefined;
-  #format: number;
 
   constructor(dependencies: MapKeeperDependencies) {
     this.#deps = dependencies;
     const { layout, identity, storeOf } = dependencies;
     this.#newest = layout.map;
-    this.#format = identity.format;
     this.voter = new MapVoter({ self: layout.self.id, identity, storeOf, map: () => layout.map });
   }
 
@@ -91,9 +83,7 @@ export class MapKeeper {
         const objection = proposed && this.voter.objectionTo(proposed);
         if (objection !== undefined) return replicaError(ReplicaError_Kind.KIND_INVALID, objection);
         if (proposed?.number === this.#newest.number + 1) void this.#prepareEarly(proposed);
-        const vote = await this.voter.vote(call);
-        this.#announceFormat();
-        return { $case: 'mapVote', value: vote };
+        return { $case: 'mapVote', value: await this.voter.vote(call) };
       },
     };
   }
@@ -120,15 +110,7 @@ export class MapKeeper {
     // new map.
     layout.holdCalls(map.number);
     await dropObsolete(map);
-    await identity.saveClusterMap(encodeMap(map), formatOfMap(map));
+    await identity.saveClusterMap(encodeMap(map));
     layout.adopt(map);
-    this.#announceFormat();
-  }
-
-  #announceFormat(): void {
-    const { format } = this.#deps.identity;
-    if (format === this.#format) return;
-    this.#format = format;
-    this.#deps.onFormatRaised(format);
   }
 }

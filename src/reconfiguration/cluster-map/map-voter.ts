@@ -8,7 +8,6 @@ import { electorateOf, mayVote } from '../../core/cluster-map/voters.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { MapVote, VoteOnMap } from '../../gen/kindred/peer/v1/peer.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
-import { formatOfMap } from '../core/map-format.ts';
 import {
   type AcceptorState,
   accept,
@@ -102,8 +101,7 @@ export class MapVoter {
     if (!this.#votes.includes(state)) {
       const { identity, map } = this.#deps;
       this.#votes = withVote(this.#votes, state, map().number);
-      const accepted = state.accepted && decodeMap(state.accepted.map);
-      this.#stored = identity.saveMapVotes(encodeVotes(this.#votes), accepted && formatOfMap(accepted));
+      this.#stored = identity.saveMapVotes(encodeVotes(this.#votes));
     }
     await this.#stored;
   }

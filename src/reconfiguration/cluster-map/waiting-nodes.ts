@@ -13,6 +13,7 @@ import type { Timers } from '../../env/env.ts';
 import type { FrameStream, Network } from '../../env/network.ts';
 import { type FoundingVote, WaitRequest, WaitResponse } from '../../gen/kindred/peer/v1/peer.ts';
 import { identify } from '../../peer-link/identify.ts';
+import { isTooOld, tooOldText } from '../../previous-release/oldest-peer.ts';
 import type { UidUpgrade } from '../founding/uid-upgrade.ts';
 
 export interface WaitingNode extends MapMember {
@@ -112,8 +113,10 @@ export class WaitingNodes implements BackgroundService {
     for (const stream of [...this.#waiting.keys()]) stream.close();
   }
 
-  #rejectionOf({ clusterId, nodeId: id, host, machine, shards = 0 }: WaitRequest): string | undefined {
+  #rejectionOf(request: WaitRequest): string | undefined {
+    const { clusterId, nodeId: id, host, machine, shards = 0 } = request;
     const { map } = this.#layout;
+    if (isTooOld(request.softwareVersion)) return tooOldText(request);
     if (clusterId !== '' && clusterId !== map.clusterId)
       return `the cluster is called ${JSON.stringify(map.clusterId)}, not ${JSON.stringify(clusterId)}`;
     const isShard = (name: string): boolean =>

@@ -15,7 +15,7 @@ import type { Deletions } from '../../core/cluster-map/released-buckets.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { followedBy, type MapDraft, type MemberReport } from './change-steps.ts';
 
-/** How many unused names the map remembers. Releases up to 0.5.0 notice only the deletions that the map lists. */
+/** How many unused names the map remembers. */
 export const unusedNamesMax = 100;
 
 /**

@@ -5,7 +5,7 @@ import { couldChooseMap, electorateOf, type Voter } from '../../core/cluster-map
 import { quorumOf } from '../../core/consistency-level.ts';
 import type { NodeId } from '../../core/identity.ts';
 
-/** See `ChangeProgress` in peer.proto. Release 0.5.0 and earlier report only the first two fields. */
+/** See `ChangeProgress` in peer.proto. */
 export interface MapReport {
   readonly number: number;
   readonly store: number;
@@ -36,7 +36,7 @@ export function standingOf(
     if (report === undefined) return `${node} did not respond`;
     if (report.number === map.number && report.hasAcceptedMap === true)
       return `${node} has voted for a change whose outcome is unknown`;
-    const remembers = store === report.store || !(report.isRebuilding ?? store !== undefined);
+    const remembers = store === report.store || report.isRebuilding !== true;
     return remembers
       ? undefined
       : `${node} started with new or restored data and has not synced with every member yet (start them all, and run "kindred repair")`;

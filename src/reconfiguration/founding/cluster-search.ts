@@ -26,6 +26,7 @@ import {
 } from '../../gen/kindred/peer/v1/peer.ts';
 import { layoutDigestOf, ownHello } from '../../membership/own-hello.ts';
 import { configurationDifferences, firstOccurrences, rejectionOf } from '../../peer-link/hello.ts';
+import { isTooOld, tooOldText } from '../../previous-release/oldest-peer.ts';
 import { firstMachine, foundingStep, type Offer } from '../core/founding-rules.ts';
 import { type ElectionDependencies, FoundingElection, type Target } from './founding-election.ts';
 
@@ -194,20 +195,17 @@ export class ClusterSearch {
   }
 
   async #offersOfCallers(): Promise<readonly Offer[]> {
-    const { self, map } = this.#deps.layout;
+    const { self } = this.#deps.layout;
     const targets: Target[] = [];
-    const unasked: Offer[] = [];
     for (const [node, hello] of this.#callers) {
       const address = decodeAddress(hello.address);
       if (address !== undefined) targets.push({ id: node, ...address });
-      // Releases before 0.3.0 announce no address, and 0.1.0 serves no maps.
-      else if (hello.mapNumber <= 1) unasked.push({ node, map, record: undefined });
     }
     this.#callers.clear();
     const { offers } = await this.#survey(targets);
     const listsBoth = (offer: Offer): boolean =>
       [offer.node, self.id].every((id) => memberIdsOf(offer.map).includes(id));
-    return [...offers.filter(listsBoth), ...unasked];
+    return offers.filter(listsBoth);
   }
 
   #accept(channel: PeerChannel, stream: FrameStream): void {
@@ -247,8 +245,10 @@ export class ClusterSearch {
     }
   }
 
-  async #respond({ nodeId: caller, founding }: WaitRequest): Promise<Partial<WaitResponse>> {
+  async #respond(request: WaitRequest): Promise<Partial<WaitResponse>> {
+    const { nodeId: caller, founding } = request;
     const { layout, identity } = this.#deps;
+    if (isTooOld(request.softwareVersion)) return { refusal: tooOldText(request) };
     if (!this.#mayFound)
       return { refusal: 'it is empty, and its initial_cluster_state is existing', configuration: '' };
     const vote = founding && (await this.#election.vote(founding));

@@ -1,6 +1,6 @@
 /**
  * Chooses a founding record with the Paxos that also chooses cluster maps. The calls use joining streams, because an empty store has
- * no links to its peers, and because earlier releases respond on those streams with their map.
+ * no links to its peers.
  */
 
 import { softwareVersion } from '../../config/software-version.ts';

@@ -1,19 +1,17 @@
 /**
- * Gives a UID to a cluster that has none, because an earlier release founded it or because it was separated from another cluster. Two
- * UIDs would split a running cluster, so every member must vote. Earlier releases ignore the result, so a rollback stays possible.
+ * Gives a UID to a cluster that has none, because it was migrated without one or because it was separated from another cluster. Two
+ * UIDs would split a running cluster, so every member must vote.
  */
 
 import { decodeFoundingRecord, type FoundingRecord } from '../../core/cluster-uid.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { FoundingCall, FoundingVote } from '../../gen/kindred/peer/v1/peer.ts';
-import type { ClusterVersion } from '../../membership/cluster-version.ts';
 import type { Peers } from '../../membership/peers.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import { type ElectionDependencies, FoundingElection } from './founding-election.ts';
 
 export interface UidUpgradeDependencies extends ElectionDependencies {
   readonly peers: Pick<Peers, 'processOf' | 'recheck'>;
-  readonly version: Pick<ClusterVersion, 'memberHas'>;
 }
 
 const intervalMs = 1_000;
@@ -64,16 +62,16 @@ export class UidUpgrade implements BackgroundService {
 
   /** Asks only connected members, because their handshakes have shown that they belong to this cluster. */
   async #find(signal: AbortSignal): Promise<FoundingRecord | undefined> {
-    const { env, layout, peers, version } = this.#deps;
+    const { env, layout, peers } = this.#deps;
     const { map, others, members, self } = layout;
-    const upgraded = others.filter(({ id }) => peers.processOf(id) && version.memberHas(id, 'clusterId'));
-    const isComplete = upgraded.length === others.length;
+    const connected = others.filter(({ id }) => peers.processOf(id) !== undefined);
+    const isComplete = connected.length === others.length;
     const proposes = isComplete && members[0]?.id === self.id;
     // A handshake lacks a UID that its sender got later, so any member may have one.
     const source =
-      upgraded.find(({ id }) => peers.processOf(id)?.clusterUid !== undefined) ??
-      upgraded[isComplete ? 0 : Math.floor(env.random.fraction() * upgraded.length)];
-    const asked = proposes ? others : upgraded.filter((member) => member === source);
+      connected.find(({ id }) => peers.processOf(id)?.clusterUid !== undefined) ??
+      connected[isComplete ? 0 : Math.floor(env.random.fraction() * connected.length)];
+    const asked = proposes ? others : connected.filter((member) => member === source);
     const responses = await Promise.all(asked.map((member) => this.#election.ask(member, signal)));
     const [known] = responses.flatMap(({ foundingRecord }) => decodeFoundingRecord(foundingRecord) ?? []);
     if (known !== undefined) return known.requiresUid ? undefined : known;

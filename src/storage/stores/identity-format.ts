@@ -5,8 +5,8 @@
 
 import { equalBytes } from '../../core/bytes.ts';
 import { decodeFoundingRecord, type FoundingRecord } from '../../core/cluster-uid.ts';
-import { newestFormat, valueFilesFormat } from '../../core/format-numbers.ts';
-import { type NodeId, storeOf } from '../../core/identity.ts';
+import { newestFormat } from '../../core/format-numbers.ts';
+import type { NodeId } from '../../core/identity.ts';
 import type { LayoutDecision } from '../../core/layout/written-layout.ts';
 import { shellWord } from '../../core/shell-words.ts';
 import type { EngineOperation, KeyRange, StorageEngine } from '../engine.ts';
@@ -17,6 +17,8 @@ import type { StoredEpochs } from './epoch-lease.ts';
 /** The reason that a data directory can't be served. */
 export type IdentityErrorCode =
   | 'newer-format'
+  /** A member runs a release that this one can't work with. */
+  | 'older-member'
   | 'other-cluster'
   | 'other-node'
   | 'other-partition-count'
@@ -82,9 +84,7 @@ const names = [
   'written-format',
   'cluster-map',
   'map-votes',
-  'shared-format',
   'peer-addresses',
-  'founding',
   'peer-releases',
   'address-history',
   'founding-record',
@@ -97,16 +97,14 @@ export interface StoredIdentity {
   readonly clusterId: string;
   /** The newest format that this store's replicated data may be in. */
   readonly format: number;
-  /** The format that this directory needs regardless of the other members, or 0. See `IdentityStore.adoptLocalFormat`. */
-  readonly localFormat: number;
-  /** The newest format that may be written, or 0 if the members have not agreed on one. */
+  /** The newest format that may be written. */
   readonly writtenFormat: number;
   readonly replicaId: number;
   readonly epochs: StoredEpochs;
   readonly highWaterMicros: number;
   readonly endedClean: boolean;
   readonly bufferedDots: boolean;
-  /** The directory marker from the last run. In-memory stores and stores from earlier releases have none. */
+  /** The directory marker from the last run. In-memory stores have none. */
   readonly mark: string | undefined;
   /** True if the store was stopped because peers proved that it had been rolled back. */
   readonly setBack: boolean;
@@ -115,9 +113,9 @@ export interface StoredIdentity {
   /** The store's previous replica ID and watermark, which peers use to check for a rollback. Both are 0 if no check is pending. */
   readonly formerReplicaId: number;
   readonly formerMark: number;
-  /** The first watermark that the store saved. 0 if there is none yet, or if an earlier release created the store. */
+  /** The first watermark that the store saved. 0 if there is none yet, or if it is unknown. */
   readonly bornMark: number;
-  /** The layout that the data was written under (core/layout/written-layout.ts). Stores from earlier releases have none. */
+  /** The layout that the data was written under (core/layout/written-layout.ts). It may be unknown. */
   readonly layout: string | undefined;
   /** The latest cluster map, or `undefined` if the cluster is still using the initial map from the configuration file. */
   readonly clusterMap: string | undefined;
@@ -125,8 +123,6 @@ export interface StoredIdentity {
   readonly mapVotes: string | undefined;
   /** The new addresses of members that have moved (membership/peer-locator.ts). */
   readonly peerAddresses: string | undefined;
-  /** What release 0.6.0 or 0.7.0 knew about the cluster's founding (`impliedFormat`). */
-  readonly founding: string;
   readonly foundingRecord: FoundingRecord | undefined;
   /** The store's vote on the founding record (reconfiguration/founding/founding-election.ts). */
   readonly foundingVotes: string | undefined;
@@ -200,18 +196,13 @@ export async function readIdentity(
   }
   const optional = (name: IdentityName): number => (present.has(name) ? integer(name) : 0);
   const replicaId = integer('replica');
-  const inDots = optional('epoch-replica');
-  // Require both `format` and `shared-format`, because the process may have crashed between the two writes.
-  const hasLocalFormat = format >= valueFilesFormat && present.has('shared-format');
   return {
     clusterId,
-    format: hasLocalFormat ? integer('shared-format') : format,
-    localFormat: hasLocalFormat ? format : 0,
+    format,
     writtenFormat: optional('written-format'),
     replicaId,
     epochs: {
-      // An earlier release may have changed the replica ID without updating `epoch-replica`. Ignore the stale entry in that case.
-      replicaId: storeOf(inDots) === storeOf(replicaId) ? inDots : replicaId,
+      replicaId: optional('epoch-replica') || replicaId,
       lease: integer('epoch-lease'),
       floor: integer('epoch-floor'),
     },
@@ -231,7 +222,6 @@ export async function readIdentity(
     peerAddresses: values.has('peer-addresses') ? text('peer-addresses') : undefined,
     peerReleases: values.has('peer-releases') ? text('peer-releases') : undefined,
     hasHeldCrdts: present.has('has-crdts'),
-    founding: present.has('founding') ? text('founding') : 'upgraded',
     foundingRecord: present.has('founding-record')
       ? (decodeFoundingRecord(text('founding-record')) ?? corrupt('founding-record'))
       : undefined,

@@ -66,7 +66,7 @@ describe('identity', () => {
 
   test('a copy joins a separate cluster once, with a new replica ID and without its votes', async () => {
     const original = await open();
-    await original.saveMapVotes('[]', undefined);
+    await original.saveMapVotes('[]');
     await expect(open({ clusterId: 'green' })).rejects.toThrow('--set storage.copy_of=blue');
     await expect(open({ clusterId: 'green', copyOf: 'red' })).rejects.toThrow('belongs to cluster blue');
 

@@ -7,7 +7,6 @@
  */
 
 import type { FoundingRecord } from '../../core/cluster-uid.ts';
-import { firstFormat, valueFilesFormat } from '../../core/format-numbers.ts';
 import type { NodeId, ReplicaId } from '../../core/identity.ts';
 import { RunningTime } from '../core/running-time.ts';
 import type { EngineError, StorageEngine } from '../engine.ts';
@@ -46,7 +45,6 @@ export class IdentityStore {
   readonly peerAddresses: string | undefined;
   /** The members' releases that were on disk at startup. */
   readonly peerReleases: string | undefined;
-  readonly founding: StoredIdentity['founding'];
   /** The address history that was on disk at startup. */
   readonly addressHistory: string | undefined;
   /** See `DirectoryMark.location`. */
@@ -66,9 +64,7 @@ export class IdentityStore {
   /** True until the first watermark is stored. */
   #awaitsFirstWatermark: boolean;
   #layout: OpenedLayout | undefined;
-  readonly #formatListeners: ((format: number) => void)[] = [];
   #format: number;
-  #localFormat: number;
   #writtenFormat: number;
   #clusterMap: string | undefined;
   #mapVotes: string | undefined;
@@ -90,14 +86,12 @@ export class IdentityStore {
     const { stored } = opened;
     this.#layout = opened.layout;
     this.#format = stored.format;
-    this.#localFormat = stored.localFormat;
     this.#writtenFormat = stored.writtenFormat;
     this.#clusterMap = stored.clusterMap;
     this.#mapVotes = stored.mapVotes;
     this.peerAddresses = stored.peerAddresses;
     this.peerReleases = stored.peerReleases;
     this.#hasHeldCrdts = stored.hasHeldCrdts;
-    this.founding = stored.founding;
     this.addressHistory = stored.addressHistory;
     this.location = deps.engine.mark?.location;
     this.#foundingRecord = stored.foundingRecord;
@@ -164,7 +158,7 @@ export class IdentityStore {
   /** Persists the new layout. Call this once all witnesses are up, which proves that no node has data from the old layout. */
   async acceptLayout(): Promise<void> {
     if (this.#layout === undefined || this.#layout.witnesses.length === 0) return;
-    await this.#commit.write(putText(this.#crc32, 'layout', this.#layout.remember), { sync: true });
+    await this.#saveText('layout', this.#layout.remember);
     this.#layout = undefined;
   }
 
@@ -182,37 +176,10 @@ export class IdentityStore {
   }
 
   /** Allows the store to contain data in this format. Releases that can't read it will then reject the directory. */
-  async raiseFormat(format: number): Promise<void> {
+  saveFormat(format: number): Promise<void> {
     this.#format = format;
     // Batches reach the disk in queue order, so the format number is synced before any data in that format.
-    await this.#storeFormat();
-    for (const listener of this.#formatListeners) listener(format);
-  }
-
-  /**
-   * Records a format that affects only this directory. Releases that can't read the format will then reject
-   * the directory. Peers don't adopt the format, because `this.format` doesn't change.
-   */
-  adoptLocalFormat(format: number): void {
-    if (format <= this.#localFormat) return;
-    this.#localFormat = format;
-    // The error can be ignored here, because all later writes fail too.
-    this.#storeFormat().catch(() => undefined);
-  }
-
-  async #storeFormat(): Promise<void> {
-    const write = (name: IdentityName, format: number): Promise<void> =>
-      this.#commit.write(put(this.#crc32, name, number64(format)), { sync: true });
-    const directoryFormat = Math.max(this.#format, this.#localFormat);
-    if (directoryFormat < valueFilesFormat) return await write('format', directoryFormat);
-    // Write `shared-format` first, because it takes effect as soon as `format` is stored.
-    const shared = write('shared-format', this.#format);
-    await Promise.all([shared, write('format', directoryFormat)]);
-  }
-
-  /** Registers a listener that is called after a new format is on disk, including when a cluster map raises the format. */
-  onFormatStored(listener: (format: number) => void): void {
-    this.#formatListeners.push(listener);
+    return this.#commit.write(put(this.#crc32, 'format', number64(format)), { sync: true });
   }
 
   /** Records that this format may be written. */
@@ -226,12 +193,9 @@ export class IdentityStore {
     return this.#clusterMap;
   }
 
-  /**
-   * Stores the map after all queued writes, so that writes accepted under the previous map reach the disk first. Also raises the
-   * storage format to `format`, which locks out releases that can't read the map (reconfiguration/core/map-format.ts).
-   */
-  async saveClusterMap(text: string, format: number): Promise<void> {
-    await this.#saveOfMaps('cluster-map', text, format);
+  /** Stores the map after all queued writes, so that writes accepted under the previous map reach the disk first. */
+  async saveClusterMap(text: string): Promise<void> {
+    await this.#saveText('cluster-map', text);
     this.#clusterMap = text;
   }
 
@@ -240,19 +204,18 @@ export class IdentityStore {
     return this.#mapVotes;
   }
 
-  /** Stores the votes. `format` is the storage format of the cluster map that they contain, or `undefined` if there is no map. */
-  async saveMapVotes(text: string, format: number | undefined): Promise<void> {
-    await this.#saveOfMaps('map-votes', text, format ?? firstFormat);
+  async saveMapVotes(text: string): Promise<void> {
+    await this.#saveText('map-votes', text);
     this.#mapVotes = text;
   }
 
-  /** Stores the new addresses of members that have moved. Earlier releases ignore this entry, so the format is unchanged. */
+  /** Stores the new addresses of members that have moved. */
   savePeerAddresses(text: string): Promise<void> {
-    return this.#commit.write(putText(this.#crc32, 'peer-addresses', text), { sync: true });
+    return this.#saveText('peer-addresses', text);
   }
 
   savePeerReleases(text: string): Promise<void> {
-    return this.#commit.write(putText(this.#crc32, 'peer-releases', text), { sync: true });
+    return this.#saveText('peer-releases', text);
   }
 
   /** `undefined` until the cluster has a UID (core/cluster-uid.ts). */
@@ -265,49 +228,49 @@ export class IdentityStore {
     return this.#foundingRecord?.founders.includes(this.replicaId) === true;
   }
 
-  /** Gives an empty store its cluster. `map` is absent for map 1. Nothing else may write to the store meanwhile. */
+  /** Gives an empty store its cluster and that cluster's format. `map` is absent for map 1. Nothing else may write to the store meanwhile. */
   async enterCluster(
     record: FoundingRecord | undefined,
-    map: { readonly text: string; readonly format: number } | undefined,
+    map: string | undefined,
+    format: number,
   ): Promise<void> {
-    if (map !== undefined && map.format > this.#format) await this.raiseFormat(map.format);
     await this.#commit.written();
     // The queue may split its writes, and a store with only the record would serve without the map's permissions.
     const operations = [
       record === undefined
         ? remove('founding-record')
         : putText(this.#crc32, 'founding-record', JSON.stringify(record)),
-      ...(map === undefined ? [] : [putText(this.#crc32, 'cluster-map', map.text)]),
+      ...(map === undefined ? [] : [putText(this.#crc32, 'cluster-map', map)]),
+      put(this.#crc32, 'format', number64(format)),
+      put(this.#crc32, 'written-format', number64(format)),
       remove('founding-votes'),
     ];
     await this.#engine.write(operations, { sync: true });
     this.#foundingRecord = record;
-    this.#clusterMap = map?.text;
+    this.#clusterMap = map;
+    this.#format = format;
+    this.#writtenFormat = format;
   }
 
-  /** Earlier releases ignore this entry and the votes, so the format is unchanged. */
   saveFoundingRecord(record: FoundingRecord): Promise<void> {
     this.#foundingRecord = record;
-    return this.#commit.write(putText(this.#crc32, 'founding-record', JSON.stringify(record)), {
-      sync: true,
-    });
+    return this.#saveText('founding-record', JSON.stringify(record));
   }
 
   saveFoundingVotes(text: string): Promise<void> {
-    return this.#commit.write(putText(this.#crc32, 'founding-votes', text), { sync: true });
+    return this.#saveText('founding-votes', text);
   }
 
-  /** Earlier releases ignore this entry, so the format is unchanged. */
   saveAddressHistory(text: string): Promise<void> {
-    return this.#commit.write(putText(this.#crc32, 'address-history', text), { sync: true });
+    return this.#saveText('address-history', text);
   }
 
-  /** Whether a CRDT has ever been written to this store. Release 0.7.0 and earlier don't record that. */
+  /** Whether a CRDT has ever been written to this store. */
   get hasHeldCrdts(): boolean {
     return this.#hasHeldCrdts;
   }
 
-  /** Call this before queuing a CRDT, so that the entry reaches the disk first. Earlier releases ignore the entry. */
+  /** Call this before queuing a CRDT, so that the entry reaches the disk first. */
   noteCrdt(): void {
     if (!this.#hasHeldCrdts) this.#write('has-crdts', Uint8Array.of(1));
     this.#hasHeldCrdts = true;
@@ -373,9 +336,8 @@ export class IdentityStore {
     await this.#commit.end(put(this.#crc32, 'ended-clean', Uint8Array.of(1)));
   }
 
-  async #saveOfMaps(name: IdentityName, text: string, format: number): Promise<void> {
-    const raised = this.#format < format ? this.raiseFormat(format) : undefined;
-    await Promise.all([raised, this.#commit.write(putText(this.#crc32, name, text), { sync: true })]);
+  #saveText(name: IdentityName, text: string): Promise<void> {
+    return this.#commit.write(putText(this.#crc32, name, text), { sync: true });
   }
 
   /** Queues a write without waiting for it. If it fails, all later writes fail too. */

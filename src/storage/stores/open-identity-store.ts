@@ -2,7 +2,7 @@
 
 import { decodeMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
 import { renamedMap } from '../../core/cluster-map/renamed-map.ts';
-import { firstFormat, linearizableFormat } from '../../core/format-numbers.ts';
+import { baseFormat } from '../../core/format-numbers.ts';
 import type { ReplicaId } from '../../core/identity.ts';
 import type { Env } from '../../env/env.ts';
 import type { EngineOperation } from '../engine.ts';
@@ -38,9 +38,8 @@ export async function openIdentityStore(
   const former: StoredIdentity = stored ?? {
     ...newId(deps.env),
     clusterId: options.clusterId,
-    format: firstFormat,
-    localFormat: 0,
-    writtenFormat: 0,
+    format: baseFormat,
+    writtenFormat: baseFormat,
     highWaterMicros: 0,
     endedClean: true,
     bufferedDots: false,
@@ -54,7 +53,6 @@ export async function openIdentityStore(
     clusterMap: undefined,
     mapVotes: undefined,
     peerAddresses: undefined,
-    founding: 'undecided',
     foundingRecord: undefined,
     foundingVotes: undefined,
     peerReleases: undefined,
@@ -65,7 +63,7 @@ export async function openIdentityStore(
   // A volume snapshot keeps its marker, so only the operator's word shows that it is a copy.
   const moved =
     isSeparating || (former.mark !== undefined && mark !== undefined && !mark.found.includes(former.mark));
-  const hasForgotten = former.format >= linearizableFormat && (await options.hasForgotten?.()) === true;
+  const hasForgotten = (await options.hasForgotten?.()) === true;
   const copied = moved || former.setBack || hasForgotten;
   // A copy needs a new replica ID. Otherwise, it could reuse dots that the original directory issued after the copy was made.
   const previous = copied ? { ...former, ...newIdOver(former, deps.env) } : former;
@@ -95,9 +93,6 @@ export async function openIdentityStore(
     if (former.clusterMap !== undefined)
       operations.push(putText(deps.crc32, 'cluster-map', former.clusterMap));
   }
-  // The last run may have crashed after it raised `shared-format`, but before it raised `format`.
-  if (former.localFormat > 0 && former.format > former.localFormat)
-    operations.push(put(deps.crc32, 'format', number64(former.format)));
   if (former.setBack) operations.push(put(deps.crc32, 'set-back', Uint8Array.of(0)));
   if (layout !== undefined && layout.witnesses.length === 0 && layout.remember !== former.layout) {
     operations.push(putText(deps.crc32, 'layout', layout.remember));
@@ -105,12 +100,12 @@ export async function openIdentityStore(
   if (stored === undefined) {
     operations.push(
       put(deps.crc32, 'format', number64(previous.format)),
+      put(deps.crc32, 'written-format', number64(previous.writtenFormat)),
       putText(deps.crc32, 'cluster', options.clusterId),
       putText(deps.crc32, 'node', options.nodeId),
       put(deps.crc32, 'partitions', number64(options.partitionCount)),
       put(deps.crc32, 'replica', number64(previous.replicaId)),
       put(deps.crc32, 'high-water', number64(previous.highWaterMicros)),
-      putText(deps.crc32, 'founding', previous.founding),
     );
   }
   await deps.engine.write(operations, { sync: true });

@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest';
 import { ControlledEngine } from '../../../test/support/fakes/controlled-engine.ts';
-import { linearizableFormat } from '../../core/format-numbers.ts';
 import { nodeId, partitionId } from '../../core/identity.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import { systemEnv } from '../../env/system-env.ts';
@@ -37,7 +36,6 @@ const engineKey = Uint8Array.of(8, 3, 0, 7);
 test('a promise survives a restart and is removed when its partition moves away', async () => {
   const engine = new KeptEngine();
   const store = await open(engine);
-  await store.identity.raiseFormat(linearizableFormat);
   expect(store.promises.get(place).round).toBe(0);
   const storing = store.promises.put(place, promise);
   expect(store.promises.get(place)).toEqual(promise);
@@ -55,7 +53,6 @@ test('a promise survives a restart and is removed when its partition moves away'
 test('a store with a corrupt promise stops voting under its replica ID', async () => {
   const engine = new KeptEngine();
   const store = await open(engine);
-  await store.identity.raiseFormat(linearizableFormat);
   await store.promises.put(place, promise);
   const value = new Uint8Array(engine.get(engineKey) ?? []);
   value[3] = (value[3] ?? 0) ^ 1;

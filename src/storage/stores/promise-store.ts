@@ -6,7 +6,6 @@
  */
 
 import type { KeyPartition } from '../../core/cluster-map/voting-stores.ts';
-import { linearizableFormat } from '../../core/format-numbers.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { PartitionTable } from '../../core/layout/partition-table.ts';
@@ -37,12 +36,11 @@ export async function hasForgottenPromises(engine: StorageEngine, crc32: Crc32):
 }
 
 /**
- * Loads all promises. Corrupt ones are deleted, which is safe because the store already has a new replica ID. A store whose
- * `format` predates linearizable keys has no promises. Rejects with EngineError.
+ * Loads all promises. Corrupt ones are deleted, which is safe because the store already has a new replica ID.
+ * Rejects with EngineError.
  */
-export async function openPromiseStore(deps: SharedStorage, format: number): Promise<PromiseStore> {
+export async function openPromiseStore(deps: SharedStorage): Promise<PromiseStore> {
   const held = new PartitionTable<Held>();
-  if (format < linearizableFormat) return new PromiseStore(deps, held);
   for await (const [key, value] of deps.engine.entries(range)) {
     const payload = openValue(deps.crc32, key, value);
     if (payload === undefined) await deps.commit.write({ kind: 'delete', key }, { sync: true });

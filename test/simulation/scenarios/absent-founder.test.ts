@@ -3,7 +3,7 @@
 import { expect, test } from 'vitest';
 import { backupRequest } from '../../../src/backup/cluster-facts.ts';
 import { recoveredNumber } from '../../../src/reconfiguration/core/recovered-map.ts';
-import { releaseCommits } from '../../../tools/releases.ts';
+import { previousRelease, releaseCommits } from '../../../tools/releases.ts';
 import { exportedValues } from '../../support/exported-values.ts';
 import { clusterId } from '../world/node-config.ts';
 import { releasedProgram, thisRelease } from '../world/node-program.ts';
@@ -150,20 +150,14 @@ test('a region that has founded the cluster alone changes it alone, and the othe
   await expect(cluster.node('us1').admin.planChange(change)).rejects.toThrow('kindred cluster recover');
 });
 
-test('a late founder of release 0.6.0 is told to upgrade, and one of 0.7.0 joins', {
+test('a late founder of the previous release is told to upgrade, and then joins', {
   tags: 'slow',
 }, async () => {
   const cluster = await founded(['n1', 'n2'], { buckets: [locks] });
   await cluster.eventually(() => cluster.put('n1', 'locks:k', 'v'));
-  const n3 = cluster.node('n3');
-  cluster.program = await releasedProgram(releaseCommits['0.6.0']);
-  n3.start();
-  const advice =
-    /reads storage formats up to 13.*start \\?"n3\\?" with the release of .* and with an empty data directory/;
-  await cluster.until(() => advice.test(n3.errorLog.join()));
-  await cluster.wipe('n3');
-  cluster.program = await releasedProgram(releaseCommits['0.7.0']);
-  await cluster.start('n3');
+  cluster.program = await releasedProgram(releaseCommits[previousRelease]);
+  await expect(cluster.start('n3')).rejects.toThrow('Start the node with the release of the other members');
   cluster.program = thisRelease;
+  await cluster.start('n3');
   expect(await cluster.eventually(() => cluster.get('n3', 'locks:k'))).toEqual(['v']);
 });

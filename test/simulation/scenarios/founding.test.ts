@@ -1,6 +1,6 @@
 import { pino } from 'pino';
 import { expect, test } from 'vitest';
-import { touchesFormat } from '../../../src/core/format-numbers.ts';
+import { newestFormat } from '../../../src/core/format-numbers.ts';
 import { thisRelease } from '../world/node-program.ts';
 import { at, collect } from './harness/requests.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
@@ -49,7 +49,7 @@ test('new stores do not report an upgrade', async () => {
   const { cluster, lines } = loggedCluster();
   await cluster.start('n1', 'n2');
   await cluster.start('n3');
-  await cluster.until(() => cluster.ids.every((id) => identityOf(cluster, id).format === touchesFormat));
+  await cluster.until(() => cluster.ids.every((id) => identityOf(cluster, id).format === newestFormat));
   expect(lines.filter((line) => line.includes('upgrading'))).toEqual([]);
 });
 

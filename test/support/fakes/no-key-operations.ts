@@ -1,4 +1,3 @@
-import { OperationError } from '../../../src/core/failure.ts';
 import type { KeyOperations } from '../../../src/linearizable/key-operation.ts';
 import type { TransactionDependencies } from '../../../src/transaction/api/transaction-call.ts';
 
@@ -6,12 +5,6 @@ const unexpected = (): Promise<never> => Promise.reject(new Error('this test has
 
 export const noKeyOperations: KeyOperations = { execute: unexpected };
 
-export const noTransactions: Pick<TransactionDependencies, 'transactions' | 'version'> = {
+export const noTransactions: Pick<TransactionDependencies, 'transactions'> = {
   transactions: { execute: unexpected, check: unexpected, read: unexpected },
-  version: {
-    has: (feature) => feature !== 'transactions',
-    enable: () =>
-      Promise.reject(new OperationError({ kind: 'not-ready', problem: 'this test has no transactions' })),
-    tryEnable: async () => {},
-  },
 };

@@ -53,10 +53,7 @@ export function accept(state: AcceptorState, ballot: number, map: string): Vote 
   return { granted: true, state: { ...state, promised: ballot, accepted: { ballot, map } } };
 }
 
-/**
- * Encodes the votes for storage on disk. The property names must not change. Earlier releases read only the
- * first vote and ignore `others`.
- */
+/** Encodes the votes for storage on disk. The property names must not change. */
 export function encodeVotes([first, ...others]: readonly AcceptorState[]): string {
   return JSON.stringify({ ...first, ...(others.length > 0 && { others }) });
 }
