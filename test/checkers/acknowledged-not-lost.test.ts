@@ -1,5 +1,7 @@
 import { expect, test } from 'vitest';
 import { acknowledgedNotLost } from './acknowledged-not-lost.ts';
+import { checkRun } from './all-checkers.ts';
+import { noUses, takeUses } from './exemptions.ts';
 import { done, HandMadeHistory, seen } from './hand-made-history.ts';
 
 function violations(history: HandMadeHistory): readonly string[] {
@@ -170,6 +172,45 @@ test('last-write-wins must keep the latest write', () => {
       .rest('a1 b1', [left]);
   expect(violations(history(late))).toEqual([]);
   expect(violations(history(early))).toEqual([expect.stringContaining('put 2 of "v2"')]);
+});
+
+/** The put of `v1` gets a later timestamp than the put of `v2`, which starts at 10 ms. */
+function outranked(first = {}, second = {}): HandMadeHistory {
+  return new HandMadeHistory({ conflictPolicy: 'last-write-wins' })
+    .put('v1', 0, 5, 'a1', first)
+    .put('v2', 10, 15, 'b1', second)
+    .witness(outranking, 1)
+    .witness({ dot: 'b1', value: 'v2', writtenAt: 10 }, 11);
+}
+const outranking = { dot: 'a1', value: 'v1', writtenAt: 20 };
+
+test('a put must not lose to a write that finished before it started', () => {
+  const lost = [expect.stringMatching(/^put 2 of "v2".* a later timestamp/)];
+  expect(violations(outranked().rest('a1 b1', [outranking]))).toEqual(lost);
+  expect(violations(outranked().read(20, 21, 'a1 b1', [outranking]))).toEqual(lost);
+  expect(violations(outranked().read(14, 21, 'a1 b1', [outranking]))).toEqual([]);
+  expect(violations(outranked({ returnedMs: 12 }).rest('a1 b1', [outranking]))).toEqual([]);
+});
+
+test('a put must not lose to a delete that finished before it started', () => {
+  const history = new HandMadeHistory({ conflictPolicy: 'last-write-wins' })
+    .delete(0, 5, 'a1')
+    .put('v2', 10, 15, 'b1')
+    .witness({ dot: 'a1', writtenAt: 20 }, 1)
+    .witness({ dot: 'b1', value: 'v2', writtenAt: 10 }, 11)
+    .read(20, 21, 'a1 b1', []);
+  expect(violations(history)).toEqual([expect.stringContaining('a later timestamp')]);
+});
+
+test.each([
+  ['is retried', 'later-timestamp', outranked().put('v2', 16, 18, 'b1', { write: 2 })],
+  ['meets a replaced disk', 'later-timestamp', outranked().loss('n1', 7, 'everything')],
+  ['follows a write at ONE', 'weaker-settings', outranked({ level: 'one' })],
+  ['is written at ONE', 'weaker-settings', outranked({}, { level: 'one' })],
+])('a put that %s may lose to an earlier write, which counts as %s', (_, name, history) => {
+  takeUses();
+  expect(checkRun(history.rest('a1 b1', [outranking]).run())).toEqual([]);
+  expect(takeUses()).toEqual({ ...noUses(), [name]: 1 });
 });
 
 test('the greater dot wins a timestamp tie', () => {

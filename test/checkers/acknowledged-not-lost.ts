@@ -7,7 +7,7 @@
  * lost. Clocks prove nothing about compacted epochs, which `closed-epochs.ts` handles. A write with an unknown outcome may
  * supersede others, but one reported as not applied may not. Retries with the same request ID are one write, and any of their dots
  * represents it. Under last-write-wins, the surviving version must be the write itself or a later one in the (written-at, dot)
- * order of ADR 4.
+ * order of ADR 4. No read and no replica may prefer a write that had finished before this one started (`timestamp-order.ts`).
  *
  * The guarantee holds at every level, even ONE. After disk loss (`copies-left.ts`), a write must survive only if more replicas
  * acknowledged it than have lost data since it was sent, or more fsynced it than have lost fsynced data. A write acknowledged by
@@ -28,6 +28,7 @@ import { attemptText, violationOf } from './attempt-text.ts';
 import { ClockFloor, counterIn, coversParts, partsOf } from './clock-floor.ts';
 import { collectedDots, withAged, withCollected } from './collected.ts';
 import { copiesOf, lossesOfReplicas, responsesOf } from './copies-left.ts';
+import { isExempt } from './exemptions.ts';
 import type {
   ClockEntries,
   DotName,
@@ -45,7 +46,8 @@ import {
   type KnownVersions,
   knownVersions,
 } from './known-versions.ts';
-import { copiesKept } from './regional-quorums.ts';
+import { copiesKept, mustSee } from './regional-quorums.ts';
+import { excuseForLosing, leadMsOf } from './timestamp-order.ts';
 
 const name = 'acknowledged-not-lost';
 
@@ -93,7 +95,47 @@ export function acknowledgedNotLost(key: KeyHistory, run: RunHistory): readonly 
       violations.push(violationOf(name, key, [write, read], read.returnedMs, message));
     }
   }
+  if (key.conflictPolicy === 'last-write-wins') {
+    const atEnd = [...states.values()].map(({ nodes, state }) => ({ nodes: nodes.join(', '), state }));
+    violations.push(...lostToEarlierWrites(key, run, promised, atEnd));
+  }
   return violations;
+}
+
+/** Checks every read too, because the next write hides such a loss from the final state. */
+function lostToEarlierWrites(
+  key: KeyHistory,
+  run: RunHistory,
+  writes: readonly DoneWrite[],
+  atEnd: readonly { readonly nodes: string; readonly state: FinalState }[],
+): readonly Violation[] {
+  const known = knownVersions(key);
+  const losses = lossesOfReplicas(key, run);
+  const reads = known.doneReads.map((read) => ({ read, state: stateOfRead(key, run, known, read) }));
+  const excused = new Set<number>();
+  return writes.flatMap((write) => {
+    const stored = { attempt: write, copies: copiesOf(key, write) };
+    const laterReads = reads.filter(({ read }) => read.invokedMs >= write.returnedMs);
+    for (const sight of [...laterReads, ...atEnd]) {
+      const winners = sight.state.earlierWinnersOver(write);
+      const [winner] = winners;
+      if (winner === undefined || ('read' in sight && !mustSee(key, losses, stored, sight.read))) continue;
+      const excuse = winners.map((earlier) => excuseForLosing(key, run, earlier, write)).find(Boolean);
+      if (excuse !== undefined) {
+        // A write counts once, even if several of its attempts have succeeded.
+        isExempt(excuse, !excused.has(write.write));
+        excused.add(write.write);
+        return [];
+      }
+      const [where, evidence, atMs] =
+        'read' in sight
+          ? [attemptText(sight.read), [sight.read], sight.read.returnedMs]
+          : [`the final state of ${sight.nodes}`, [], run.endedMs];
+      const message = `${attemptText(write)} started after ${attemptText(winner)}, but ${where} has the earlier write, which got a later timestamp`;
+      return [violationOf(name, key, [winner, write, ...evidence], atMs, message)];
+    }
+    return [];
+  });
 }
 
 /** Returns how many copies of an acknowledged write, or hints for it, must remain at `untilMs`. */
@@ -162,6 +204,28 @@ class FinalState {
       return undefined;
     if (this.#isShownAsDuplicate(write)) return undefined;
     return `has a clock that covers it, but holds neither it nor a version that superseded it (it holds ${heldText(this.#held)})`;
+  }
+
+  /**
+   * Returns the writes that the held versions with a later timestamp belong to, provided that all of them had finished before `write`
+   * started. Otherwise, a concurrent or later write may have replaced it, and the result is empty.
+   */
+  earlierWinnersOver(write: DoneWrite): readonly DoneWrite[] {
+    const { byDot, attemptsOf } = this.#known;
+    const own = byDot.get(write.outcome.dot as DotName);
+    if (own?.writtenAtMicros === undefined || this.#unseen.some((other) => maySupersede(other, own.dot)))
+      return [];
+    const winners: DoneWrite[] = [];
+    for (const dot of this.#held) {
+      const version = byDot.get(dot);
+      if (version?.writtenAtMicros === undefined) return [];
+      if (!isLater(version, own)) continue;
+      const attempts = attemptsOf.get(version.write ?? -1) ?? [];
+      const done = attempts.find((attempt): attempt is DoneWrite => attempt.outcome.kind === 'done');
+      if (done === undefined || attempts.some((other) => leadMsOf(this.#key, other, write) <= 0)) return [];
+      winners.push(done);
+    }
+    return winners;
   }
 
   /**
@@ -253,10 +317,9 @@ function stateOfRead(key: KeyHistory, run: RunHistory, known: KnownVersions, rea
 }
 
 /** Returns true if the write may have seen the dot, assuming that it was applied. */
-function maySupersede({ action, causality, context }: WriteAttempt, dot: DotName): boolean {
-  if (context !== undefined && (causality === 'context' || action === 'touch'))
-    return seenCovers(context, dot);
-  return causality !== 'add-sibling' || action === 'touch';
+function maySupersede({ causality, context }: WriteAttempt, dot: DotName): boolean {
+  if (context !== undefined && causality === 'context') return seenCovers(context, dot);
+  return causality !== 'add-sibling';
 }
 
 function versionsByActor(versions: Iterable<KnownVersion>): Map<string, KnownVersion[]> {

@@ -2,9 +2,7 @@ import { acknowledgedNotLost } from './acknowledged-not-lost.ts';
 import { deletedStaysDeleted } from './deleted-stays-deleted.ts';
 import { dotNamesOneValue } from './dot-names-one-value.ts';
 import { errorReports } from './error-reports.ts';
-import { withExemptions } from './exemptions.ts';
 import type { Checker, KeyHistory, RunHistory, Violation } from './history.ts';
-import { mayCopy } from './known-versions.ts';
 import { linearizableRegister } from './linearizable-register.ts';
 import { despiteLosses } from './lost-data.ts';
 import { notAppliedNeverRead } from './not-applied-never-read.ts';
@@ -33,14 +31,7 @@ export const checkers: ReadonlyMap<string, Checker> = new Map<string, Checker>([
 
 /** Runs every checker on every key. The history must be complete, because results for each key are cached. */
 export function checkRun(run: RunHistory): Violation[] {
-  return run.keys.flatMap((key) => {
-    const mayHaveCopies = key.attempts.some((attempt) => attempt.kind === 'write' && mayCopy(attempt));
-    if (!mayHaveCopies) return despiteLosses(key, run, checkKey);
-    const inFormat14 = { ...key, attempts: key.attempts.map((attempt) => ({ ...attempt, mayCopy: false })) };
-    return withExemptions(['touch-before-format-14'], (allowed) =>
-      allowed.size > 0 ? despiteLosses(key, run, checkKey) : checkKey(inFormat14, run),
-    );
-  });
+  return run.keys.flatMap((key) => despiteLosses(key, run, checkKey));
 }
 
 function checkKey(key: KeyHistory, run: RunHistory): readonly Violation[] {

@@ -16,7 +16,6 @@ function call(startMs: number, request: MapRequest, result?: MapCall['result']):
     endMs: startMs + 10,
     outcome: 'done',
     result,
-    isLegacy: false,
   };
 }
 
@@ -30,7 +29,6 @@ const failed = (outcome: MapCall['outcome'], made: MapCall): MapCall => ({ ...ma
 const unknown = (made: MapCall): MapCall => failed('unknown', made);
 const retried = (made: MapCall): MapCall => ({ ...made, isRetried: true });
 const addMember = (atMs: number) => call(atMs, { kind: 'add', amount: 1, ttlMs: 100, isMember: true });
-const legacy = (made: MapCall): MapCall => ({ ...made, isLegacy: true });
 const seen = (via: 'scan' | 'count' | 'watch', atMs: number, result?: MapCall['result']) =>
   call(atMs, { kind: 'get', via }, result);
 
@@ -57,8 +55,6 @@ test.each<[string, MapCall[]]>([
   ['a retried increment that counts twice', [retried(add(200)), get(220, 1), get(240, 2)]],
   ['a retried member that comes back', [retried(addMember(200)), remove(220), get(240, 1)]],
   ['reads that agree', [seen('scan', 20, 'a'), seen('count', 40, true), seen('watch', 120)]],
-  ['a sibling from an upgrade', [legacy(put(20, 'b')), failed('conflict', get(40))]],
-  ['a touch that undoes a put in an upgrade', [put(20, 'b'), legacy(touch(25)), get(40, 'a')]],
 ])('accepts %s', (_, calls) => {
   expect(symptomOf(calls)).toBeUndefined();
 });
@@ -96,12 +92,6 @@ test.each<[string, MapCall[], string]>([
   ['a retried member that counts twice', [retried(addMember(200)), get(220, 2)], 'wrong value'],
   ['a lost increment', [add(200), add(220), get(240, 1)], 'wrong value'],
   ['a lifetime that starts with nothing', [add(200, 0, 9_000), add(220), get(500, 1)], 'outlived'],
-  ['a lost put in an upgrade', [legacy(put(20, 'b')), legacy(get(40, 'a'))], 'wrong value'],
-  [
-    'a sibling after an upgrade',
-    [legacy(put(20, 'b')), put(40, 'c'), failed('conflict', get(60))],
-    'conflict',
-  ],
 ])('rejects %s', (_, calls, symptom) => {
   expect(symptomOf(calls)).toContain(symptom);
 });
@@ -114,9 +104,8 @@ test('a linearizable value may expire late, but never early, and stays expired',
   expect(symptomOf([get(200), get(220, 'a')], linearizable)).toContain('came back');
 });
 
-test('lets a last-write-wins put lose to an earlier one only during an upgrade', () => {
+test('a last-write-wins put must not lose to an earlier one', () => {
   const more = { policy: 'last-write-wins' } as const;
-  expect(symptomOf([legacy(put(20, 'b')), get(40, 'a')], more)).toBeUndefined();
   expect(symptomOf([put(20, 'b'), get(40, 'a')], more)).toBe('a get returned the wrong value');
 });
 

@@ -31,8 +31,6 @@ export type MapCall = MapRequest & {
   readonly outcome: 'done' | 'conflict' | 'not-applied' | 'unknown';
   /** What a get or a touch returned, or the message of an error. */
   readonly result?: MapValue | boolean;
-  /** True until an upgrade has finished. Such a call has only the guarantees of release 0.6.0. */
-  readonly isLegacy: boolean;
   /** True if the client sent the call again because a node had failed. */
   readonly isRetried?: boolean;
 };
@@ -53,11 +51,9 @@ interface Entry {
   /** The value expires at some time in this range. */
   readonly earliestMs: number;
   readonly latestMs: number;
-  /** True if the value was written during an upgrade. */
-  readonly isLegacy: boolean;
 }
 
-/** A key is `unspecified` while it may have siblings, and after an exception of release 0.6.0, until it is overwritten. */
+/** A key is `unspecified` while it may have siblings, until it is overwritten. */
 type State = Entry | 'unspecified';
 
 /** One explanation of the calls so far. */
@@ -67,18 +63,11 @@ interface Branch {
   readonly pending: readonly MapCall[];
 }
 
-const exemptions = [
-  'retried-update',
-  'overlapped-touch',
-  'put-in-0.6.0',
-  'touch-before-format-14',
-  'late-expiry',
-  'heartbeat-trip',
-] as const;
+const exemptions = ['retried-update', 'overlapped-touch', 'late-expiry', 'heartbeat-trip'] as const;
 
 type Rules = MapHistory & { readonly allowed: ReadonlySet<(typeof exemptions)[number]> };
 
-const absent: Entry = { value: undefined, earliestMs: 0, latestMs: 0, isLegacy: false };
+const absent: Entry = { value: undefined, earliestMs: 0, latestMs: 0 };
 const shownCallsMax = 14;
 /** Clocks and expiration times have a resolution of a millisecond. */
 const roundingMs = 2;
@@ -92,14 +81,9 @@ function check(rules: Rules): readonly Violation[] {
   const seen: MapCall[] = [];
   for (const group of overlappingGroups(rules.calls.filter(({ outcome }) => outcome !== 'not-applied'))) {
     seen.push(...group);
-    const next: readonly Branch[] = hasLegacyRace(rules, group)
-      ? distinct(
-          branches.map(({ pending }) => ({
-            state: 'unspecified',
-            pending: [...pending, ...group.filter((call) => mayApplyLater(call, rules))],
-          })),
-        )
-      : branchesAfterAll(branches, group, (branch, call) => branchesAfter(branch, call, group, rules));
+    const next: readonly Branch[] = branchesAfterAll(branches, group, (branch, call) =>
+      branchesAfter(branch, call, group, rules),
+    );
     if (next.length === 0) {
       const { bucket, key } = rules;
       const states = branches.map(({ state }) => state);
@@ -121,15 +105,6 @@ function overlappingGroups(calls: readonly MapCall[]): readonly (readonly MapCal
     else groups.push([call]);
   }
   return groups;
-}
-
-/** In release 0.6.0, a touch writes the old value again, so it competes with other writes. */
-function hasLegacyRace({ policy, allowed }: Rules, group: readonly MapCall[]): boolean {
-  const writes = group.filter(({ kind }) => kind !== 'get');
-  const hasLegacyTouch = writes.some(({ kind, isLegacy }) => kind === 'touch' && isLegacy);
-  return (
-    allowed.has('touch-before-format-14') && policy !== 'linearizable' && hasLegacyTouch && writes.length > 1
-  );
 }
 
 /** Tries every order that respects real time. */
@@ -196,9 +171,7 @@ function statesAfterLate(state: State, write: MapCall, next: MapCall, rules: Rul
   if (next.outcome === 'conflict' && rules.policy === 'siblings' && 'value' in write) return ['unspecified'];
   // The value that the update read may be gone by now, along with its expiration time.
   if (write.kind === 'replace')
-    return [
-      { value: write.value, earliestMs: 0, latestMs: Number.POSITIVE_INFINITY, isLegacy: write.isLegacy },
-    ];
+    return [{ value: write.value, earliestMs: 0, latestMs: Number.POSITIVE_INFINITY }];
   const late = { ...write, outcome: 'done', result: true, endMs: Math.max(write.endMs, next.endMs) } as const;
   const states = statesAfter(state, late, [], rules);
   // The second attempt of an addition can only bring its member back.
@@ -210,25 +183,13 @@ function statesAfterLate(state: State, write: MapCall, next: MapCall, rules: Rul
 function statesAfter(state: State, call: MapCall, group: readonly MapCall[], rules: Rules): readonly State[] {
   const { policy, allowed } = rules;
   const errorMs = errorMsOf(rules);
-  const excusesPuts = allowed.has('put-in-0.6.0');
-  const created = (value: MapValue, ttlMs: number): Entry => ({
-    value,
-    ...expiryOf(call, ttlMs, rules),
-    isLegacy: call.isLegacy,
-  });
-  if (call.outcome === 'done' && call.kind === 'put') {
-    // After a peer has restarted, a lagging node of release 0.6.0 can stamp a put below the previous value.
-    const mayLose = excusesPuts && call.isLegacy && policy === 'last-write-wins' && state !== absent;
-    return [created(call.value, call.ttlMs), ...(mayLose ? [state] : [])];
-  }
+  const created = (value: MapValue, ttlMs: number): Entry => ({ value, ...expiryOf(call, ttlMs, rules) });
+  if (call.outcome === 'done' && call.kind === 'put') return [created(call.value, call.ttlMs)];
   if (call.outcome === 'done' && call.kind === 'delete') return [absent];
   if (state === 'unspecified') return [state];
 
   const mayBeLive = state.value !== undefined && call.startMs - errorMs <= state.latestMs;
   const mayBeGone = state.value === undefined || call.endMs + errorMs >= state.earliestMs;
-  // In release 0.6.0, a put can leave the old value as a sibling, which may outlive the new one.
-  if (excusesPuts && state.isLegacy && policy === 'siblings' && (mayBeGone || call.outcome === 'conflict'))
-    return ['unspecified'];
   if (call.outcome === 'conflict') return [];
 
   const ifLive = (...states: State[]): State[] => (mayBeLive ? states : []);
@@ -291,7 +252,6 @@ export function callText(call: MapCall): string {
     call.outcome !== 'done' && `failed (${call.outcome})`,
     (call.kind === 'get' || call.result !== undefined) && `-> ${call.result ?? 'absent'}`,
     call.isRetried === true && '(retried)',
-    call.isLegacy && '(during the upgrade)',
   ];
   return words.filter((word) => word !== false).join(' ');
 }

@@ -101,7 +101,5 @@ test.each([
     .put('v1', 0, 5, 'a1')
     .delete(10, 15, 'b1', { causality: 'overwrite', level })
     .read(20, 21, 'a1 b1', [v1, { dot: 'b1' }]);
-  expect(deletedStaysDeleted({ ...history.history(), hasRecentReleases: true }, history.run())).toHaveLength(
-    count,
-  );
+  expect(deletedStaysDeleted(history.history(), history.run())).toHaveLength(count);
 });

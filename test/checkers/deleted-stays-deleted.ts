@@ -23,12 +23,7 @@ const name = 'deleted-stays-deleted';
 
 export function deletedStaysDeleted(key: KeyHistory, run: RunHistory): readonly Violation[] {
   const violations = [...reappearances(name, key, run, (write) => write.action === 'delete')];
-  if (key.hasRecentReleases !== undefined)
-    violations.push(
-      ...survivorsOfBlindDeletes(key, run).filter(
-        () => !isExempt('member-before-0.6.0', !key.hasRecentReleases),
-      ),
-    );
+  violations.push(...survivorsOfBlindDeletes(key, run));
   const { wallClocks } = run;
   if (wallClocks === undefined) return violations;
   const microsAt = (ms: number): number => wallClocks.microsAtZero + ms * 1_000;

@@ -89,13 +89,6 @@ test('reports a dot that carries the value of another write', () => {
   expect(violations(deletion)).toEqual([expect.stringContaining('it is a deletion')]);
 });
 
-test('allows a touch to carry the value of another write', () => {
-  const history = new HandMadeHistory().put('v1', 0, 5, 'a1').touch(6, 9, 'a2');
-  expect(
-    violations(history.read(10, 11, 'a2', [{ dot: 'a2', clock: 'a1', value: 'v1', expiresAt: 99 }])),
-  ).toEqual([]);
-});
-
 test('reports a clock that covers its own dot, and an invalid epoch', () => {
   expect(violations(new HandMadeHistory().read(1, 2, 'a1', [{ ...v1, clock: 'a1' }]))).toEqual([
     expect.stringContaining('its clock covers its own dot'),

@@ -27,7 +27,7 @@ import {
   type Violation,
   type WitnessedVersion,
 } from './history.ts';
-import { type DoneWrite, knownVersions, mayCopy } from './known-versions.ts';
+import { type DoneWrite, knownVersions } from './known-versions.ts';
 
 const name = 'dot-names-one-value';
 
@@ -153,7 +153,7 @@ function writerProblem(
   { value, expiresAtMicros }: SeenVersion,
   writer: DoneWrite | undefined,
 ): string | undefined {
-  if (writer === undefined || mayCopy(writer)) return undefined;
+  if (writer === undefined) return undefined;
   const text = attemptText(writer);
   if (writer.action === 'touch') return `it is the dot of ${text}, which must not create a version`;
   if (value !== undefined && value !== writer.value)

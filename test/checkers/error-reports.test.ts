@@ -120,9 +120,10 @@ test('the reason must match the request', () => {
   expect(write(notApplied(9, 6))).toEqual([expect.stringContaining('CONFLICT')]);
   expect(write(notApplied(14, 4))).toEqual([expect.stringContaining('no context')]);
   expect(write(notApplied(14, 4), { context: seen('a1') })).toEqual([]);
-  const deleted = new HandMadeHistory().delete(0, 5, undefined, { outcome: notApplied(14, 4) });
-  expect(violations(deleted)).toEqual([expect.stringContaining('no context')]);
-  expect(errorReports({ ...deleted.history(), mayBeCounter: true })).toEqual([]);
+  const deleted = (mayBeCounter: boolean): HandMadeHistory =>
+    new HandMadeHistory().delete(0, 5, undefined, { outcome: notApplied(14, 4), mayBeCounter });
+  expect(violations(deleted(false))).toEqual([expect.stringContaining('no context')]);
+  expect(violations(deleted(true))).toEqual([]);
   expect(write(notApplied(3, 5))).toHaveLength(1);
   expect(write(notApplied(3, 9))).toHaveLength(1);
   expect(write(unknown(10, 25, true), { requestId: 'aa' })).toEqual([
@@ -157,4 +158,13 @@ test('a successful read must meet its level', () => {
     expect.stringContaining('its level needs 2'),
   ]);
   expect(read({ kind: 'done', ...response, answered: 4 })).toHaveLength(1);
+});
+
+test('a retry keeps the code and the reason of a rejection whose outcome is unknown', () => {
+  const retry = { requestId: 'aa', isRetry: true };
+  expect(write(unknown(14, 1, true), retry)).toEqual([]);
+  expect(write(unknown(14, 1, true), { requestId: 'aa' })).toEqual([
+    expect.stringContaining('does not allow'),
+  ]);
+  expect(write(unknown(3, 21, true), retry)).toEqual([expect.stringContaining('does not allow')]);
 });

@@ -4,7 +4,7 @@
  * A failure must have a documented code, reason and outcome. If a gRPC library may have retried the write, it may instead be
  * ABORTED with an unknown outcome and the reason of its last attempt. UNAVAILABLE, INVALID_ARGUMENT, FAILED_PRECONDITION and
  * RESOURCE_EXHAUSTED mean that nothing was applied. DEADLINE_EXCEEDED and ABORTED mean an unknown outcome, except in a few
- * documented cases. The reason must match the request: for example, RETRY_UNSAFE requires a write without a request ID. An unknown
+ * documented cases, such as a marked retry. The reason must match the request: for example, RETRY_UNSAFE requires a write without a request ID. An unknown
  * outcome is safe to retry if and only if the write has a request ID. Codes that only the server produces must have a detail.
  * INTERNAL with a detail is always a violation.
  *
@@ -167,7 +167,10 @@ function failureProblem(
   const known = rows.get(failed * 100 + why) ?? (failed === code.aborted ? repeated.get(why) : undefined);
   if (known === undefined)
     return `failed with code ${failed} for reason ${why}, which docs/reference/errors.md does not list`;
-  if (!known.outcomes.includes(outcome)) {
+  // A retry keeps its code and reason if an earlier attempt may take effect, unless every attempt fails in the same way.
+  const isRetry = attempt.kind === 'write' && attempt.isRetry === true;
+  const mayFollowUnknown = isRetry && failed !== code.invalidArgument && failed !== code.notFound;
+  if (!known.outcomes.some((one) => one === outcome || (one === 'not-applied' && mayFollowUnknown))) {
     const said = outcome === 'read' ? 'on a read' : `with the outcome ${outcome}`;
     return `failed with code ${failed} for reason ${why} ${said}, which docs/reference/errors.md does not allow`;
   }
@@ -182,7 +185,7 @@ function misfit(key: KeyHistory, attempt: Attempt, why: number): string | undefi
   }
   const { causality, context, action, requestId } = attempt;
   const isTouch = action === 'touch';
-  const mustSeeAll = action === 'delete' && key.mayBeCounter === true;
+  const mustSeeAll = action === 'delete' && attempt.mayBeCounter === true;
   switch (why) {
     case reason.keyExists:
       return causality === 'reject' ? undefined : 'KEY_EXISTS, but the write allows an existing key';

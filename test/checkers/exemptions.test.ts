@@ -52,8 +52,7 @@ test('one lost disk does not excuse a read that misses a quorum write, even duri
     .put('v1', 0, 5, 'a1')
     .loss('n1', 10, 'everything')
     .read(20, 25, '', []);
-  const keys = [{ ...history.history(), hasRecentReleases: true }];
-  expect(checkRun(history.run([], { keys }))).toMatchObject([{ checker: 'quorum-reads-never-go-back' }]);
+  expect(checkRun(history.run())).toMatchObject([{ checker: 'quorum-reads-never-go-back' }]);
 });
 
 test.each([

@@ -37,21 +37,6 @@ export const exemptions = {
     sentence:
       "One wrong clock among three or more therefore changes expiry by at most a heartbeat's round trip.",
   },
-  'put-in-0.6.0': {
-    link: 'docs/operating/upgrading-from-0.x.md#guarantees-during-an-upgrade',
-    sentence:
-      'While a member runs 0.6.0 or earlier, a put can lose to the previous value or leave it as a sibling.',
-  },
-  'member-before-0.6.0': {
-    link: 'docs/operating/upgrading-from-0.x.md#guarantees-during-an-upgrade',
-    sentence:
-      'With a member older than 0.6.0, a delete can miss a value, and a quorum can rely on a replaced disk too soon.',
-  },
-  'touch-before-format-14': {
-    link: 'docs/operating/upgrading-from-0.x.md#guarantees-during-an-upgrade',
-    sentence:
-      'Until an upgraded cluster uses storage format 14, a touch writes the value again, so it can undo an overlapping write.',
-  },
   'overlapped-touch': {
     link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
     sentence: 'A write that overlaps a touch can set the expiry instead of it.',
@@ -80,6 +65,11 @@ export const exemptions = {
   'attempt-in-network': {
     link: 'docs/guarantees.md#all-buckets',
     sentence: "A retry can't rule out an attempt that is still in the network.",
+  },
+  'forgotten-request': {
+    link: 'docs/reference/errors.md#the-outcome-of-a-retry',
+    sentence:
+      'A replica that has forgotten the request ID of a replaced write reports that it has no such attempt.',
   },
   'weaker-settings': {
     link: 'docs/guarantees.md#guarantees-and-compatibility',

@@ -55,8 +55,10 @@ export interface WriteAttempt {
   /** In hexadecimal. */
   readonly requestId: string | undefined;
   readonly ttlMs: number | undefined;
-  /** False for a touch that met only nodes with storage format 14, so that it can't have made a version. Absent if unknown. */
-  mayCopy?: boolean | undefined;
+  /** True if the request set `WriteOptions.retry`. */
+  readonly isRetry?: boolean | undefined;
+  /** True if some client had sent a CRDT update when this attempt failed. A delete may then have needed a quorum. */
+  mayBeCounter?: boolean | undefined;
   readonly invokedMs: number;
   /** Infinity if the client never got a response. */
   returnedMs: number;
@@ -67,7 +69,7 @@ export interface WriteAttempt {
 export type WriteOutcomeSeen =
   | {
       readonly kind: 'done';
-      /** The new version. Absent if a touch found no value. */
+      /** The new version, or the dot of a touch if its response reveals it. */
       readonly dot: DotName | undefined;
       readonly context: SeenContext;
       readonly acked: number;
@@ -228,24 +230,20 @@ export interface KeyHistory {
   readonly replicas: readonly ReplicaState[];
   /** Records that may have been collected. Absent if the grace period is longer than the run. */
   readonly mortal?: readonly MortalRecord[] | undefined;
-  /** True if the run updates CRDTs. A deletion must then read a quorum first. */
-  readonly mayBeCounter?: boolean | undefined;
-  /** True if no node ran a release before 0.6.0, which would trust a replaced disk and delete without reading first. */
-  readonly hasRecentReleases?: boolean | undefined;
 }
 
 export interface RunHistory {
   readonly keys: readonly KeyHistory[];
   readonly memoryLosses: readonly MemoryLoss[];
-  /** The start time of each node's current process, for releases that remember the attempts of a request. Absent if unknown. */
+  /** The actual losses, while `despiteLosses` repeats a check without them. Only rules that count an exemption may use them. */
+  readonly ignoredLosses?: readonly MemoryLoss[] | undefined;
+  /** The start time of each node's current process. Absent if unknown. */
   readonly startedMs?: ReadonlyMap<string, number> | undefined;
   /** When the faults ended. Final reads start after this time. */
   readonly healedMs: number;
   readonly endedMs: number;
   /** True if an observer saw every disk, so `witnessed` is complete. */
   readonly omniscient: boolean;
-  /** True if a node ran release 0.7.0 or earlier, which doesn't report that a put is outranked. */
-  readonly hasOlderNodes?: boolean | undefined;
   /** The error bounds of the wall clocks. If absent, TTLs are not checked. */
   readonly wallClocks?: WallClocks | undefined;
 }

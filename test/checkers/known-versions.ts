@@ -2,8 +2,7 @@
  * Indexes the versions of one key by dot, combining client responses, disk observations and the final state for all checkers.
  *
  * A version is attributed to a write by the dot in the write's response, or by a request ID that the observer saw. Otherwise its
- * unique value identifies the write. Before storage format 14, a touch copies the current value, so for a touched key the value
- * identifies only the first version that the observer saw with it.
+ * unique value identifies the write. A touch creates no version.
  */
 
 import { counterIn, coversParts, type DotParts, partsOf } from './clock-floor.ts';
@@ -58,11 +57,11 @@ export interface KnownVersions {
   /** The attempts of each logical write. */
   readonly attemptsOf: ReadonlyMap<number, readonly WriteAttempt[]>;
   /**
-   * Attempts that may have created a version with an unknown dot. These are touches whose response has no dot, and attempts with an
-   * unknown outcome for which no version is known or the known one may belong to a retry. A touch in format 14 is never among them.
+   * Attempts that may have created a version with an unknown dot. These are puts and deletes with an unknown outcome for which no
+   * version is known, or the known one may belong to a retry.
    */
   readonly unseen: readonly WriteAttempt[];
-  /** True if a touch may have changed a version's expiry, or copied its value. */
+  /** True if a touch may have changed a version's expiry. */
   readonly touched: boolean;
 }
 
@@ -79,13 +78,12 @@ export function knownVersions(key: KeyHistory): KnownVersions {
 
 /**
  * Returns what an acknowledged write superseded: its context, or its response's context minus the write itself. Returns `undefined`
- * for a touch that isn't known to have made a copy.
+ * for a touch.
  */
 export function supersededBy(write: DoneWrite): SeenContext | undefined {
   const { dot, context } = write.outcome;
   if (dot === undefined) return undefined;
-  if (write.context !== undefined && (write.causality === 'context' || write.action === 'touch'))
-    return write.context;
+  if (write.context !== undefined && write.causality === 'context') return write.context;
   const own = partsOf(dot);
   if (!coversParts(context.clock, own))
     return { clock: context.clock, dots: context.dots.filter((d) => d !== dot) };
@@ -149,14 +147,8 @@ function collect(key: KeyHistory): KnownVersions {
     if (seen.value === undefined || version.mortal) version.mayBeHidden = true;
     return version;
   };
-  const valuesStored = new Set<string>();
   for (const seen of key.witnessed) {
     const version = learn(seen);
-    if (seen.value !== undefined && !valuesStored.has(seen.value)) {
-      // A touch can only copy a stored value, so the first version with that value belongs to the put.
-      valuesStored.add(seen.value);
-      version.write ??= writeOfValue.get(seen.value);
-    }
     if (seen.requestId !== undefined) version.write = writeOfRequest.get(seen.requestId) ?? version.write;
     if (seen.replaced !== undefined && seen.replaced.length > 0) version.met = seen.replaced;
   }
@@ -169,7 +161,7 @@ function collect(key: KeyHistory): KnownVersions {
     const { dot } = write.outcome;
     if (dot === undefined) continue;
     const isNew = !byDot.has(dot);
-    // Unless a touch has made a copy, its dot advances the record's clock but names no version.
+    // A touch's dot advances the record's clock, but names no version. If one has it, `dot-names-one-value` reports that.
     if (isNew && write.action === 'touch') {
       doneWrites[index] = { ...write, outcome: { ...write.outcome, dot: undefined } };
       continue;
@@ -190,9 +182,8 @@ function collect(key: KeyHistory): KnownVersions {
     ({ action, ttlMs, outcome }) =>
       action === 'touch' && ttlMs !== undefined && outcome.kind !== 'not-applied',
   );
-  const mayHaveCopies = writes.some((write) => write.outcome.kind !== 'not-applied' && mayCopy(write));
   for (const version of byDot.values()) {
-    if (version.write === undefined && version.value !== undefined && !mayHaveCopies) {
+    if (version.write === undefined && version.value !== undefined) {
       version.write = writeOfValue.get(version.value);
     }
     const writtenMs = version.write === undefined ? 0 : (attemptsOf.get(version.write)?.[0]?.invokedMs ?? 0);
@@ -210,17 +201,10 @@ function collect(key: KeyHistory): KnownVersions {
   }
   const unseen = writes.filter((attempt) => {
     const { outcome, write, action } = attempt;
-    if (action === 'touch' && !mayCopy(attempt)) return false;
-    if (outcome.kind === 'done') return outcome.dot === undefined && action === 'touch';
-    if (outcome.kind !== 'unknown') return false;
+    if (action === 'touch' || outcome.kind !== 'unknown') return false;
     return !byWrite.has(write) || (attemptsOf.get(write) as WriteAttempt[]).length > 1;
   });
   return { byDot, byWrite, writes, doneWrites, doneReads, attemptsOf, unseen, touched };
-}
-
-/** Returns true for a touch that may have run before storage format 14. */
-export function mayCopy(write: WriteAttempt): boolean {
-  return write.action === 'touch' && write.mayCopy !== false;
 }
 
 /** Returns when the attempt took effect at the latest. One with an unknown outcome may still be in flight. */
@@ -239,7 +223,7 @@ export function mayReach(touch: WriteAttempt, dot: DotName, writtenMs: number): 
  */
 function withSentClock(clock: ClockEntries, attempts: readonly WriteAttempt[]): ClockEntries {
   const [first] = attempts;
-  const sent = first?.causality === 'context' || first?.action === 'touch' ? first.context : undefined;
+  const sent = first?.causality === 'context' ? first.context : undefined;
   if (sent === undefined || attempts.some(({ context }) => String(context?.clock) !== String(sent.clock)))
     return clock;
   const left = sent.clock.filter(

@@ -3,8 +3,8 @@
  * regions fail, it must finish in less than one round trip between them, and it must not fail for lack of replicas.
  *
  * Exempt are requests through a region that has no copies, requests with a context that the region's replicas didn't hold when the
- * request started, and retried updates. A touch through a node without storage format 14 may be slow, but must not fail. Runs that this
- * checker applies to have no corrupt records or empty stores.
+ * request started, retried updates, and retries that the key's state rejects. Runs that this checker applies to have no corrupt records
+ * or empty stores.
  */
 
 import { attemptText, violationOf } from './attempt-text.ts';
@@ -23,6 +23,9 @@ export interface LocalRun {
 const name = 'local-stays-local';
 /** NOT_ENOUGH_REPLICAS, REPLICA_FAILURE, CONTEXT_NOT_REACHED and NODE_OVERLOADED. A timeout shows in the duration. */
 const unavailableReasons: ReadonlySet<number | undefined> = new Set([1, 3, 4, 13]);
+const replicaFailure = 3;
+/** The gRPC code with which the state of a key rejects a write. */
+const failedPrecondition = 9;
 
 export function localStaysLocal(
   key: KeyHistory,
@@ -35,7 +38,7 @@ export function localStaysLocal(
     const failure = failureOf(attempt);
     const isSlow = attempt.returnedMs - attempt.invokedMs > deadlineMs;
     if (failure === undefined && !isSlow) return [];
-    if (isExempt('local-level', lackingContext.has(attempt.id))) return [];
+    if (isExempt('local-level', lackingContext.has(attempt.id) || isRejectedRetry(attempt))) return [];
     const problem = failure ?? `took longer than ${deadlineMs} ms`;
     return [violationOf(name, key, [attempt], attempt.returnedMs, `${attemptText(attempt)} ${problem}`)];
   });
@@ -58,6 +61,14 @@ export function lacksContext(attempt: Attempt, replicas: readonly ReplicaState[]
     dots: replicas.flatMap(({ versions }) => versions.map(({ dot }) => dot)),
   };
   return [...clock.map((entry) => entry.join('/')), ...dots].some((dot) => !seenCovers(held, dot));
+}
+
+/** Such a retry looks for its first attempt in every region. A touch that finds no value reports no acknowledgments. */
+function isRejectedRetry(attempt: Attempt): boolean {
+  if (attempt.kind !== 'write' || attempt.isRetry !== true) return false;
+  const { outcome, action } = attempt;
+  if (outcome.kind === 'done') return action === 'touch' && outcome.acked === 0;
+  return outcome.code === failedPrecondition || (action === 'touch' && outcome.reason === replicaFailure);
 }
 
 function failureOf({ outcome }: Attempt): string | undefined {

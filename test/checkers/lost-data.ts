@@ -13,8 +13,9 @@ export function despiteLosses(
 ): readonly Violation[] {
   const violations = check(key, run);
   if (violations.length > 0 || lossesOfReplicas(key, run).length === 0) return violations;
+  const lossless = { ...run, memoryLosses: [], ignoredLosses: run.memoryLosses };
   // The checkers cache their results by key, so they get a copy.
-  return uncounted(() => check({ ...key }, { ...run, memoryLosses: [] })).filter((violation) => {
+  return uncounted(() => check({ ...key }, lossless)).filter((violation) => {
     // No client has seen a version whose dot is reused after a power failure.
     if (violation.checker === 'dot-names-one-value') return false;
     const name = exemptionOf(violation, key, run);
@@ -32,8 +33,7 @@ function exemptionOf(violation: Violation, key: KeyHistory, run: RunHistory): Ex
     return 'weaker-settings';
   if (lostDisks.size >= quorumOf(replicas)) return 'lost-disks';
   if (key.placements !== undefined && attempts.some(({ level }) => isLocal(level))) return 'local-level';
-  if (losses.some(({ lost }) => lost === 'recent')) return 'earlier-directory';
-  return lostDisks.size > 0 && key.hasRecentReleases !== true ? 'member-before-0.6.0' : undefined;
+  return losses.some(({ lost }) => lost === 'recent') ? 'earlier-directory' : undefined;
 }
 
 function isWeak(key: KeyHistory, attempt: Attempt): boolean {

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { noUses, takeUses } from './exemptions.ts';
 import { HandMadeHistory, notApplied, seen } from './hand-made-history.ts';
 import { notAppliedNeverRead } from './not-applied-never-read.ts';
 
@@ -38,13 +39,53 @@ test('reports a rejected write in the final state', () => {
   expect(violations(history)).toEqual([expect.stringContaining('n1 holds it at the end')]);
 });
 
-test('another attempt of the same request may have been applied', () => {
+test('an attempt that is not marked as a retry describes only itself', () => {
   const id = { requestId: 'aa', write: 1 };
   const history = new HandMadeHistory()
     .put('v1', 0, 5, undefined, id)
     .put('v1', 6, 7, undefined, { ...id, ...rejected })
     .read(10, 11, 'a1', [{ dot: 'a1', value: 'v1' }]);
   expect(violations(history)).toEqual([]);
+});
+
+const request = { requestId: 'aa', write: 1 };
+const keyExists = notApplied(9, 20);
+const stored = { dot: 'a1', value: 'v1' };
+
+/** The first attempt has an unknown outcome, and the retry from 10 ms to 15 ms is rejected. */
+function retried(outcome = keyExists): HandMadeHistory {
+  return new HandMadeHistory()
+    .put('v1', 0, 5, undefined, request)
+    .put('v1', 10, 15, undefined, { ...request, isRetry: true, outcome });
+}
+
+test('reports a rejected retry whose earlier attempt was stored', () => {
+  expect(violations(retried().witness(stored, 3))).toEqual([expect.stringContaining('put 2 was reported')]);
+  expect(violations(retried(notApplied()).witness(stored, 20))).toHaveLength(1);
+});
+
+test('a later attempt explains only what is stored after it has started', () => {
+  const again = (): HandMadeHistory => retried(notApplied()).put('v1', 20, 25, undefined, request);
+  expect(violations(again().witness(stored, 22))).toEqual([]);
+  expect(violations(again().witness(stored, 3))).toHaveLength(1);
+});
+
+test('a retry that the state rejects may miss an attempt that is in the network, which is counted', () => {
+  takeUses();
+  expect(violations(retried().witness(stored, 12).read(20, 21, 'a1', [stored]))).toEqual([]);
+  expect(takeUses()).toEqual({ ...noUses(), 'attempt-in-network': 1 });
+});
+
+test('a retry may miss a replaced attempt that its replica has forgotten, which is counted', () => {
+  const check = (history: HandMadeHistory, startedMs: number): number =>
+    notAppliedNeverRead(history.history(), history.run([], { startedMs: new Map([['n1', startedMs]]) }))
+      .length;
+  const replaced = retried().witness(stored, 3).put('v2', 6, 7, 'a2');
+  takeUses();
+  expect(check(replaced, 8)).toBe(0);
+  expect(takeUses()).toEqual({ ...noUses(), 'forgotten-request': 1 });
+  expect(check(replaced, 0)).toBe(1);
+  expect(check(retried().witness(stored, 3), 8)).toBe(1);
 });
 
 test('reports a request whose attempts were all rejected', () => {

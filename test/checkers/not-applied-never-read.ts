@@ -1,74 +1,119 @@
 /**
  * Guarantee 2 (docs/guarantees.md): a write reported as NOT_APPLIED is never read or stored.
  *
- * Every value that is read or stored must come from an attempt that succeeded or had an unknown outcome. NOT_APPLIED describes one
- * attempt only, so another attempt with the same request ID can account for the value. Deletes and touches have no value and are
- * identified by request ID. Deletes without an ID are counted instead: each attempt creates at most one version, so unexplained
- * deletions must not outnumber deletes with an unknown outcome. Under last-write-wins, a delete that is stamped again (ADR 4)
+ * Every value that is read or stored must come from an attempt that succeeded or had an unknown outcome. A later attempt with the same
+ * request ID can account for the value, once it has started. So can an earlier one, unless the rejected attempt was marked as a retry:
+ * that rejection covers all earlier attempts, within the limits in docs/reference/errors.md ("The outcome of a retry").
+ *
+ * Deletes have no value and are identified by request ID. Those without an ID are counted instead: each attempt creates at most one
+ * version, so unexplained deletions must not outnumber deletes with an unknown outcome. Under last-write-wins, a delete that is stamped again (ADR 4)
  * creates two versions on one replica, and returns only the second.
  *
- * Not checked: touches without a request ID, and any write without a value if there is no disk observer.
+ * Not checked: touches, which create no version, and deletes if there is no disk observer.
  */
 
 import { attemptsText, attemptText, violationOf } from './attempt-text.ts';
+import { lossesOfReplicas } from './copies-left.ts';
+import { type ExemptionName, isExempt } from './exemptions.ts';
 import type { DotName, KeyHistory, ReadAttempt, RunHistory, Violation, WriteAttempt } from './history.ts';
 import { type KnownVersions, knownVersions } from './known-versions.ts';
 
 const name = 'not-applied-never-read';
 
+/** The gRPC code with which the state of a key rejects a write. */
+const failedPrecondition = 9;
+
+/** Evidence that a write took effect. */
+interface Sighting {
+  readonly value: string | undefined;
+  readonly requestId?: string | undefined;
+  readonly atMs: number;
+  readonly where: () => string;
+  /** The replica that stored the version first. Only the disk observer knows it. */
+  readonly storedBy?: string;
+  readonly read?: ReadAttempt;
+}
+
 export function notAppliedNeverRead(key: KeyHistory, run: RunHistory): readonly Violation[] {
   const known = knownVersions(key);
   const rejected = known.writes.filter((write) => write.outcome.kind === 'not-applied');
+  const sightings = rejected.length === 0 ? [] : sightingsOf(key, run, known);
   const violations: Violation[] = [];
-  if (rejected.length > 0) {
-    const byValue = new Map<string, WriteAttempt[]>();
-    const byRequest = new Map<string, WriteAttempt[]>();
-    for (const write of rejected) {
-      if (mayHaveHappened(known, write)) continue;
-      if (write.value !== undefined) push(byValue, write.value, write);
-      if (write.requestId !== undefined) push(byRequest, write.requestId, write);
-    }
-    const reported = new Set<WriteAttempt>();
-    const report = (
-      attempts: readonly WriteAttempt[] | undefined,
-      where: string,
-      atMs: number,
-      read?: ReadAttempt,
-    ): void => {
-      const [first] = attempts ?? [];
-      if (attempts === undefined || first === undefined || reported.has(first)) return;
-      reported.add(first);
-      const message = `${attemptsText(attempts)} ${attempts.length === 1 ? 'was' : 'were'} reported as not applied (${attemptText(first)}), but ${where}`;
-      violations.push(
-        violationOf(name, key, read === undefined ? attempts : [...attempts, read], atMs, message),
+  for (const attempts of Map.groupBy(rejected, ({ write }) => write).values()) {
+    for (const attempt of attempts) {
+      const first = sightings.find(
+        ({ value, requestId }) =>
+          (value !== undefined && value === attempt.value) ||
+          (requestId !== undefined && requestId === attempt.requestId),
       );
-    };
-    for (const read of known.doneReads) {
-      for (const { value, dot } of read.outcome.versions) {
-        if (value !== undefined)
-          report(byValue.get(value), `${attemptText(read)} shows it as ${dot}`, read.returnedMs, read);
-      }
-    }
-    for (const { value, requestId, dot, node, atMs } of key.witnessed) {
-      const where = `${node} stored it at ${atMs} ms as ${dot}`;
-      if (value !== undefined) report(byValue.get(value), where, atMs);
-      if (requestId !== undefined) report(byRequest.get(requestId), where, atMs);
-    }
-    for (const { versions, node } of key.replicas) {
-      for (const { value, dot } of versions) {
-        if (value !== undefined)
-          report(byValue.get(value), `${node} holds it at the end as ${dot}`, run.endedMs);
-      }
+      if (first === undefined || isExplained(key, run, attempt, first)) continue;
+      const message = `${attemptsText([attempt])} was reported as not applied (${attemptText(attempt)}), but ${first.where()}`;
+      const evidence = [...(known.attemptsOf.get(attempt.write) ?? []), ...(first.read ? [first.read] : [])];
+      violations.push(violationOf(name, key, evidence, first.atMs, message));
+      break;
     }
   }
   if (run.omniscient) countDeletions(key, known, violations);
   return violations;
 }
 
-/** Returns true if another attempt of the same write, with the same content, may have been applied. */
-function mayHaveHappened(known: KnownVersions, rejected: WriteAttempt): boolean {
-  const attempts = known.attemptsOf.get(rejected.write) ?? [];
-  return attempts.some((other) => other.outcome.kind !== 'not-applied' && other.value === rejected.value);
+/** Returns the sightings of all versions, oldest first. */
+function sightingsOf(key: KeyHistory, run: RunHistory, known: KnownVersions): readonly Sighting[] {
+  const stored = key.witnessed.map(({ value, requestId, dot, node, atMs }): Sighting => {
+    return {
+      value,
+      requestId,
+      atMs,
+      storedBy: node,
+      where: () => `${node} stored it at ${atMs} ms as ${dot}`,
+    };
+  });
+  const shown = known.doneReads.flatMap((read) =>
+    read.outcome.versions.map(({ value, dot }): Sighting => {
+      return { value, atMs: read.returnedMs, read, where: () => `${attemptText(read)} shows it as ${dot}` };
+    }),
+  );
+  const kept = key.replicas.flatMap(({ node, versions }) =>
+    versions.map(({ value, dot }): Sighting => {
+      return { value, atMs: run.endedMs, where: () => `${node} holds it at the end as ${dot}` };
+    }),
+  );
+  return [...stored, ...shown, ...kept].sort((a, b) => a.atMs - b.atMs);
+}
+
+/** Returns true if another attempt of the same write accounts for its first sighting, and the rejection didn't rule that attempt out. */
+function isExplained(key: KeyHistory, run: RunHistory, rejected: WriteAttempt, first: Sighting): boolean {
+  const sources = (knownVersions(key).attemptsOf.get(rejected.write) ?? []).filter(
+    ({ outcome, value, invokedMs }) =>
+      outcome.kind !== 'not-applied' && value === rejected.value && invokedMs <= first.atMs,
+  );
+  if (sources.length === 0) return false;
+  if (rejected.isRetry !== true || sources.some(({ id }) => id > rejected.id)) return true;
+  const exemption = limitOfRetry(key, run, rejected, first);
+  return exemption !== undefined && isExempt(exemption);
+}
+
+/** Returns the limit that kept a rejected retry from finding an earlier attempt, if there is one. */
+function limitOfRetry(
+  key: KeyHistory,
+  run: RunHistory,
+  retry: WriteAttempt,
+  { atMs, storedBy }: Sighting,
+): ExemptionName | undefined {
+  // After any other failure, the node doesn't look for earlier attempts.
+  if (retry.outcome.kind !== 'not-applied' || retry.outcome.code !== failedPrecondition) return undefined;
+  if (atMs >= retry.invokedMs) return 'attempt-in-network';
+  const losses = lossesOfReplicas(key, { memoryLosses: run.ignoredLosses ?? run.memoryLosses });
+  // A replica remembers the ID of a replaced write only in memory.
+  const mayBeReplaced = knownVersions(key).writes.some(
+    ({ write, outcome, invokedMs }) =>
+      write !== retry.write && outcome.kind !== 'not-applied' && invokedMs <= retry.returnedMs,
+  );
+  const startedMs = run.startedMs?.get(storedBy ?? '') ?? Number.POSITIVE_INFINITY;
+  const isLost = losses.some(
+    (loss) => loss.node === storedBy && loss.atMs >= atMs && loss.atMs <= retry.returnedMs,
+  );
+  return (mayBeReplaced && startedMs > atMs) || isLost ? 'forgotten-request' : undefined;
 }
 
 function countDeletions(key: KeyHistory, known: KnownVersions, violations: Violation[]): void {
@@ -97,10 +142,4 @@ function countDeletions(key: KeyHistory, known: KnownVersions, violations: Viola
   const dots = [...unexplained.keys()].join(', ');
   const message = `the deletions ${dots} were stored, but no delete returned their dots and only ${possible} have an unknown outcome, so a delete reported as not applied took effect (${rejected.length === 0 ? 'no such delete was sent' : attemptsText(rejected)})`;
   violations.push(violationOf(name, key, rejected, atMs, message));
-}
-
-function push<V>(map: Map<string, V[]>, key: string, value: V): void {
-  const list = map.get(key);
-  if (list === undefined) map.set(key, [value]);
-  else list.push(value);
 }

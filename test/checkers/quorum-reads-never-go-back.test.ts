@@ -89,12 +89,12 @@ test('a read may show either attempt of a retried write', () => {
   expect(violations(history)).toEqual([]);
 });
 
-test('a disk lost between two reads excuses QUORUM but not ALL', () => {
+test('a disk that is rolled back between two reads excuses QUORUM but not ALL', () => {
   const lost = (level: 'quorum' | 'all', atMs: number): HandMadeHistory =>
     new HandMadeHistory()
       .read(0, 5, 'a1', [v1], { level })
       .read(6, 7, '', [], { level: 'quorum' })
-      .loss('n2', atMs, 'everything');
+      .loss('n2', atMs, 'recent');
   expect(violations(lost('quorum', 5))).toEqual([]);
   expect(violations(lost('all', 5))).toHaveLength(1);
   expect(violations(lost('quorum', -1))).toHaveLength(1);
@@ -116,13 +116,10 @@ test('corruption on one replica does not excuse a quorum write', () => {
   expect(violations(history)).toHaveLength(1);
 });
 
-test('a quorum read must see a write although one disk was emptied, unless an earlier release may have served it', () => {
+test('a quorum read must see a write although one disk was emptied', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'a1')
     .loss('n1', 10, 'everything')
     .read(20, 21, '', []);
-  const check = (hasRecentReleases: boolean): unknown =>
-    quorumReadsNeverGoBack({ ...history.history(), hasRecentReleases }, history.run());
-  expect(check(true)).toHaveLength(1);
-  expect(check(false)).toEqual([]);
+  expect(violations(history)).toHaveLength(1);
 });

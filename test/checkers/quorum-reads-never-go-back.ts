@@ -23,7 +23,7 @@ import { withCollected } from './collected.ts';
 import { copiesOf, lossesOfReplicas } from './copies-left.ts';
 import { isExempt } from './exemptions.ts';
 import type { DotName, KeyHistory, RunHistory, Violation } from './history.ts';
-import { type DoneRead, type KnownVersions, knownVersions, mayCopy } from './known-versions.ts';
+import { type DoneRead, type KnownVersions, knownVersions } from './known-versions.ts';
 import { checkLaterReads, type Source } from './later-reads.ts';
 import { isQuorum, mustSee, responsesNeeded } from './regional-quorums.ts';
 
@@ -45,8 +45,8 @@ export function quorumReadsNeverGoBack(key: KeyHistory, run: RunHistory): readon
   for (const write of known.doneWrites) {
     const { dot, acked, context } = write.outcome;
     // A write that exists only in hints is not readable yet.
-    if (acked === 0 || (dot === undefined && mayCopy(write))) continue;
-    // In format 14, a touch has no version, but the clock of its response includes its dot.
+    if (acked === 0) continue;
+    // A touch has no version, but the clock of its response includes its dot.
     const dots = dot === undefined ? [] : [dot];
     sources.push({ attempt: write, copies: copiesOf(key, write), clock: context.clock, dots });
   }

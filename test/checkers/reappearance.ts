@@ -95,13 +95,11 @@ function duplicatesOf({ dot }: SeenVersion, { witnessed }: KeyHistory): readonly
 function isRemembered(
   duplicate: WitnessedVersion,
   { clock }: SeenVersion,
-  { conflictPolicy, currentReplicas: replicas }: KeyHistory,
+  { conflictPolicy }: KeyHistory,
   { startedMs }: RunHistory,
 ): boolean {
   if (startedMs === undefined || conflictPolicy !== 'siblings') return false;
   return (
-    // A replica that doesn't remember attempts keeps one of them and copies it back to its peers.
-    replicas.every((replica) => startedMs.has(replica)) &&
     clockText(duplicate.clock) === clockText(clock) &&
     (startedMs.get(duplicate.node) ?? Number.POSITIVE_INFINITY) <= duplicate.atMs
   );

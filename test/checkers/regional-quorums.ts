@@ -28,7 +28,7 @@ export interface Stored {
   readonly copies: Copies;
 }
 
-type PlacedKey = Pick<KeyHistory, 'currentReplicas' | 'formerReplicas' | 'placements' | 'hasRecentReleases'>;
+type PlacedKey = Pick<KeyHistory, 'currentReplicas' | 'formerReplicas' | 'placements'>;
 type Replicas = KeyPlacement['replicas'];
 
 export function byRegion(nodes: readonly string[], regionOf: (node: string) => string): Replicas {
@@ -88,7 +88,6 @@ export function mustSee(
     // A majority doesn't rely on an emptied disk until that store has synced, so one remaining copy is enough.
     const since = losses.filter(({ atMs }) => atMs >= invokedMs && atMs <= read.returnedMs);
     return (
-      key.hasRecentReleases === true &&
       (key.formerReplicas ?? []).length === 0 &&
       left > 0 &&
       Math.min(stored.copies.acked, responses) >= quorumOf(n) &&

@@ -37,7 +37,9 @@ test('a quorum scan may miss a write at ONE or a write whose disks were lost', (
     outcome: { ...outcome, hinted: 0, replayed: false, coordinator: 'n1' },
   } as const;
   expect(missing(new HandMadeHistory().put('v1', 0, 5, 'a1', weak))).toBe(0);
-  expect(missing(new HandMadeHistory().put('v1', 0, 5, 'a1').loss('n1', 50, 'everything'))).toBe(0);
+  const emptied = new HandMadeHistory().put('v1', 0, 5, 'a1').loss('n1', 50, 'everything');
+  expect(missing(emptied)).toBe(1);
+  expect(missing(emptied.loss('n2', 60, 'everything'))).toBe(0);
 });
 
 test('a retry after a deletion counts from its first attempt', () => {

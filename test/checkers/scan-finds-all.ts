@@ -4,7 +4,7 @@
  * QUORUM reads, so the other checkers verify their contents.
  *
  * A key may be missing if a delete or a write with a TTL had not definitely finished when the value was written. Under
- * last-write-wins, an earlier one may also have won by its timestamp, but only if the put couldn't be stamped again (ADR 4).
+ * last-write-wins, an earlier one may also have won by its timestamp, but only if the put couldn't be stamped again (`timestamp-order.ts`).
  *
  * Not checked: CRDT keys.
  */
@@ -12,11 +12,12 @@
 import { groupOfText } from '../workload/key-text.ts';
 import { attemptText, violationOf } from './attempt-text.ts';
 import { copiesOf, lossesOfReplicas } from './copies-left.ts';
-import { withExemptions } from './exemptions.ts';
+import { type ExemptionName, withExemptions } from './exemptions.ts';
 import type { KeyHistory, RunHistory, Violation, WriteAttempt } from './history.ts';
-import { type DoneWrite, endOf, knownVersions } from './known-versions.ts';
+import { type DoneWrite, knownVersions } from './known-versions.ts';
 import { despiteLosses } from './lost-data.ts';
-import { isQuorum, mustSee, type Request } from './regional-quorums.ts';
+import { mustSee, type Request } from './regional-quorums.ts';
+import { excuseForLosing, leadMsOf, timestampExemptions } from './timestamp-order.ts';
 
 /** A completed scan. */
 export interface FinishedScan {
@@ -42,13 +43,12 @@ export function isScanned(
 const name = 'scan-finds-all';
 
 export function scanFindsAll(run: RunHistory, scans: readonly FinishedScan[]): readonly Violation[] {
-  const skewMs = 2 * (run.wallClocks?.errorMsMax ?? Number.POSITIVE_INFINITY);
   return run.keys.flatMap((key) => {
     const missing = scans.filter((scan) => isScanned(scan, key) && !scan.found.has(key.key));
-    return withExemptions(key.conflictPolicy === 'last-write-wins' ? ['later-timestamp'] : [], (allowed) =>
+    return withExemptions(key.conflictPolicy === 'last-write-wins' ? timestampExemptions : [], (allowed) =>
       despiteLosses(key, run, (_, assumed) =>
         missing.flatMap((scan) => {
-          const write = promisedWrite(key, assumed, scan, allowed.has('later-timestamp') ? skewMs : 0);
+          const write = promisedWrite(key, assumed, scan, allowed);
           if (write === undefined) return [];
           const { client, startedMs, endedMs } = scan;
           const message = `${attemptText(write)} is missing from the scan by ${client} from ${startedMs} ms to ${endedMs} ms`;
@@ -64,10 +64,11 @@ function promisedWrite(
   key: KeyHistory,
   run: RunHistory,
   scan: FinishedScan,
-  skewMs: number,
+  allowed: ReadonlySet<ExemptionName | undefined>,
 ): DoneWrite | undefined {
   const { doneWrites, writes, byDot } = knownVersions(key);
   const losses = lossesOfReplicas(key, run);
+  const skewMs = 2 * (run.wallClocks?.errorMsMax ?? Number.POSITIVE_INFINITY);
   const deadly = writes.filter(
     ({ outcome, action, ttlMs, invokedMs }) =>
       outcome.kind !== 'not-applied' &&
@@ -77,28 +78,17 @@ function promisedWrite(
   return doneWrites.find((write) => {
     const { dot } = write.outcome;
     if (write.action !== 'put' || write.returnedMs > scan.startedMs || dot === undefined) return false;
-    // The response to a retry describes the version that an earlier attempt created.
-    const attempts = writes.filter((other) => other.write === write.write);
-    const begunMs = Math.min(...attempts.map(({ invokedMs }) => invokedMs));
-    const mayLoseTo = (other: WriteAttempt): boolean =>
-      run.hasOlderNodes === true ||
-      attempts.length > 1 ||
-      losses.some(({ atMs }) => atMs >= other.invokedMs && atMs <= write.returnedMs) ||
-      !meetAtQuorum(key, other, write);
-    const mayHaveWon = (other: WriteAttempt): boolean =>
-      endOf(other) >= begunMs || (endOf(other) + skewMs >= begunMs && mayLoseTo(other));
+    const mayHaveWon = (other: WriteAttempt): boolean => {
+      const leadMs = leadMsOf(key, other, write);
+      // An attempt that has ended and wasn't rejected has succeeded.
+      return (
+        leadMs <= 0 || (leadMs <= skewMs && allowed.has(excuseForLosing(key, run, other as DoneWrite, write)))
+      );
+    };
     if (byDot.get(dot)?.mayBeHidden === true || deadly.some(mayHaveWon)) return false;
     const read = { level: 'quorum', ...scan.request, returnedMs: scan.endedMs } as const;
     return mustSee(key, losses, { attempt: write, copies: copiesOf(key, write) }, read);
   });
-}
-
-/** Returns true if the put's level requires a replica that has the earlier write. */
-function meetAtQuorum(key: KeyHistory, earlier: WriteAttempt, put: DoneWrite): boolean {
-  if (earlier.outcome.kind !== 'done' || put.sloppy === true || !isQuorum(key, put)) return false;
-  const attempt = { ...earlier, outcome: earlier.outcome };
-  const asRead = put.level === 'all' ? { ...put, level: 'quorum' as const } : put;
-  return mustSee(key, [], { attempt, copies: copiesOf(key, attempt) }, asRead);
 }
 
 /** Detects duplicate rows in a resumed scan, and rows of a group that are out of order. */

@@ -32,13 +32,13 @@ test('reports a remaining duplicate of a superseded request', () => {
     { dot: 'a1', clock: 'd1', value: 'v1' },
     { dot: 'c1', clock: 'd1', value: 'v1' },
   ] as const;
-  const atRest = (clock: string, startedMs: number, others = ['n2', 'n3']): readonly string[] => {
+  const atRest = (clock: string, startedMs: number): readonly string[] => {
     const history = new HandMadeHistory()
       .witness(attempts[0], 1, { requestId: 'aa', node: 'n1' })
       .witness({ ...attempts[1], clock }, 2, { requestId: 'aa', node: 'n3' })
       .put('v2', 10, 15, 'b1', { context: seen('a1 d1') })
       .rest('a1 b1 c1 d1', [v2, { ...attempts[1], clock }]);
-    const started = new Map([['n1', startedMs], ...others.map((node) => [node, 9] as const)]);
+    const started = new Map([['n1', startedMs]]);
     const run = history.run([], { startedMs: started });
     return supersededStaysSuperseded(run.keys[0] as KeyHistory, run).map(({ message }) => message);
   };
@@ -47,8 +47,6 @@ test('reports a remaining duplicate of a superseded request', () => {
   ]);
   // The replica that had seen the superseded attempt has forgotten it.
   expect(atRest('d1', 5)).toEqual([]);
-  // A replica on an earlier release doesn't remember attempts, and copies back the one that it kept.
-  expect(atRest('d1', 0, ['n2'])).toEqual([]);
   // An overwrite with a different clock is not a duplicate.
   expect(atRest('e1', 0)).toEqual([]);
 });
@@ -95,7 +93,10 @@ test('an individual dot supersedes only that version', () => {
 });
 
 test('a superseded version may return if all copies of its successor were lost', () => {
-  const history = replaced().loss('n1', 16, 'everything').read(20, 21, 'a1', [v1]);
+  const history = replaced()
+    .loss('n1', 16, 'everything')
+    .loss('n2', 16, 'everything')
+    .read(20, 21, 'a1', [v1]);
   expect(violations(history)).toEqual([]);
   expect(violations(replaced().loss('n1', 5, 'everything').read(20, 21, 'a1', [v1]))).toHaveLength(1);
   expect(violations(replaced().loss('n1', 16, 'everything').rest('a1 b1', [v1]))).toHaveLength(1);

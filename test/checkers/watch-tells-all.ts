@@ -7,9 +7,9 @@
  *   returns.
  * - A watch sends only the keys that it watches, even if it shares a subscription with other watches.
  *
- * Not checked: versions with a TTL, because expiry is not a change. A value that looked expired to one node returns if a touch removes
- * its TTL while it is still live for another node. That takes a wrong clock that no majority overrules, or a touch that was still in
- * flight when the value expired.
+ * A version with a TTL is checked, with its expiration time, until the fastest clock has reached that time, because expiry is not a
+ * change. A value that looked expired to one node returns if a touch extends its life while it is still live for another node. That takes
+ * a wrong clock that no majority overrules, or a touch that was still in flight when the value expired.
  */
 
 import type { KeyName } from '../simulation/plan/seed-plan.ts';
@@ -33,13 +33,14 @@ export interface WatcherMemory {
   readonly told: ReadonlyMap<string, ToldState>;
 }
 
-/** A node holds only one message for a stalled client. Release 0.4.0 queues 16 more. */
-const waitingMax = { thisRelease: 1, olderNodes: 17 };
+/** A node holds only one message for a stalled client. */
+const waitingMax = 1;
 
 /** Tracks one watcher's view of the keys. */
 export class WatchedKeys {
   readonly violations: Violation[] = [];
   readonly #watcher: string;
+  readonly #latestMicros: () => number;
   /** The violations of causal order. */
   readonly #backwards = new Set<Violation>();
   /** The versions that returned in a causally newer state, by the violation that reports them. */
@@ -50,7 +51,9 @@ export class WatchedKeys {
   /** True while `synced` is expected, which is after the start and after every gap. */
   #isSyncOpen = true;
 
-  constructor(watcher: string) {
+  /** `latestMicros` returns the latest time that any node may have assumed so far. */
+  constructor(watcher: string, latestMicros: () => number) {
+    this.#latestMicros = latestMicros;
     this.#watcher = watcher;
   }
 
@@ -80,8 +83,8 @@ export class WatchedKeys {
   }
 
   /** Checks how many messages were queued while the watcher was stalled. Changes should wait in the shared log instead. */
-  awoke(bucket: string, waiting: number, atMs: number, hasOlderNodes: boolean): void {
-    if (waiting <= waitingMax[hasOlderNodes ? 'olderNodes' : 'thisRelease']) return;
+  awoke(bucket: string, waiting: number, atMs: number): void {
+    if (waiting <= waitingMax) return;
     this.#violate(
       { bucket, key: '' },
       `${waiting} messages were queued for ${this.#watcher} while it was not reading`,
@@ -92,11 +95,12 @@ export class WatchedKeys {
   /** Records a state from a watch event. If `isReplayed`, it may be older than earlier states. */
   told(key: KeyName, state: ToldState, atMs: number, isReplayed = false): void {
     const before = this.#reported.get(pathOf(key));
-    const problem = before && !isReplayed ? wentBack(before, state) : undefined;
+    const latestMicros = this.#latestMicros();
+    const problem = before && !isReplayed ? wentBack(before, state, latestMicros) : undefined;
     if (before !== undefined && problem !== undefined) {
       const violation = this.#violate(key, `${this.#watcher} received an older state: ${problem}`, atMs);
       this.#backwards.add(violation);
-      const back = returnedVersion(before, state);
+      const back = returnedVersion(before, state, latestMicros);
       if (
         back !== undefined &&
         includes(state.context, before.context) &&
@@ -118,13 +122,17 @@ export class WatchedKeys {
   /** Describes how the watcher's view of the key differs from `held`, or returns `undefined` if they match. */
   difference(key: KeyName, held: readonly SeenVersion[]): string | undefined {
     const { versions } = this.#known.get(pathOf(key)) ?? nothing;
-    const [known, there] = [versions, held].map((all) => all.filter(isLasting)) as [
-      SeenVersion[],
-      SeenVersion[],
-    ];
+    const latestMicros = this.#latestMicros();
+    const liveOf = (all: readonly SeenVersion[]) => all.filter((version) => isLive(version, latestMicros));
+    const [known, there] = [liveOf(versions), liveOf(held)];
+    // Each attempt of a request has its own expiration time, and a reader may see the one that has expired.
     const isIn = (all: readonly SeenVersion[]) => (version: SeenVersion) =>
-      all.some((one) => isSame(one, version));
-    if (known.every(isIn(there)) && there.every(isIn(known))) return undefined;
+      all.some(
+        (one) =>
+          isSame(one, version) &&
+          (one.dot !== version.dot || one.expiresAtMicros === version.expiresAtMicros),
+      );
+    if (known.every(isIn(held)) && there.every(isIn(versions))) return undefined;
     const textsOf = (all: readonly SeenVersion[]): string => all.map(textOf).sort().join(', ') || 'absent';
     return `${this.#watcher} sees ${pathOf(key)} as ${textsOf(known)}, but it is ${textsOf(there)}`;
   }
@@ -168,7 +176,7 @@ export class WatchedKeys {
 }
 
 /**
- * Returns how far two clocks must differ for the version to expire on one of them while a touch removes its TTL on the other. It is
+ * Returns how far two clocks must differ for the version to expire on one of them while a touch extends its life on the other. It is
  * infinite if there is no such touch, and not positive if the touch may have been in flight when the version expired.
  */
 function skewToReturn({ dot, value }: SeenVersion, writes: readonly WriteAttempt[]): number {
@@ -176,30 +184,31 @@ function skewToReturn({ dot, value }: SeenVersion, writes: readonly WriteAttempt
   const touches = writes.filter(
     (write) => write.action === 'touch' && mayReach(write, dot, puts[0]?.invokedMs ?? 0),
   );
-  const removals = touches.filter(({ ttlMs }) => ttlMs === undefined);
   const gapsMs = [...puts, ...touches].flatMap((write) => {
     const { invokedMs, ttlMs } = write;
     if (ttlMs === undefined) return [];
-    return removals.map((removal) =>
-      Math.max(invokedMs + ttlMs - endOf(removal), removal.invokedMs - endOf(write) - ttlMs),
-    );
+    return touches
+      .filter((touch) => touch !== write)
+      .map((touch) => Math.max(invokedMs + ttlMs - endOf(touch), touch.invokedMs - endOf(write) - ttlMs));
   });
   return Math.min(...gapsMs);
 }
 
 /** Describes how `after` is causally older than `before`, if it is. */
-export function wentBack(before: ToldState, after: ToldState): string | undefined {
+export function wentBack(before: ToldState, after: ToldState, latestMicros: number): string | undefined {
   const lost = before.versions.find(
-    (version) => isLasting(version) && !has(after, version) && !seenCovers(after.context, version.dot),
+    (version) =>
+      isLive(version, latestMicros) && !has(after, version) && !seenCovers(after.context, version.dot),
   );
   if (lost !== undefined) return `${textOf(lost)} is missing, but was not superseded`;
-  const back = returnedVersion(before, after);
+  const back = returnedVersion(before, after, latestMicros);
   return back && `${textOf(back)} reappeared after it was superseded`;
 }
 
-function returnedVersion(before: ToldState, after: ToldState): SeenVersion | undefined {
+function returnedVersion(before: ToldState, after: ToldState, latestMicros: number): SeenVersion | undefined {
   return after.versions.find(
-    (version) => isLasting(version) && !has(before, version) && seenCovers(before.context, version.dot),
+    (version) =>
+      isLive(version, latestMicros) && !has(before, version) && seenCovers(before.context, version.dot),
   );
 }
 
@@ -244,12 +253,15 @@ function isSame(a: SeenVersion, b: SeenVersion): boolean {
   return a.dot === b.dot || (a.value !== undefined && a.value === b.value);
 }
 
-function isLasting({ value, expiresAtMicros }: SeenVersion): boolean {
-  return value !== undefined && expiresAtMicros === undefined;
+function isLive(
+  { value, expiresAtMicros = Number.POSITIVE_INFINITY }: SeenVersion,
+  atMicros: number,
+): boolean {
+  return value !== undefined && expiresAtMicros > atMicros;
 }
 
-function textOf({ dot, value }: SeenVersion): string {
-  return `${value} (${dot})`;
+function textOf({ dot, value, expiresAtMicros }: SeenVersion): string {
+  return `${value} (${dot}${expiresAtMicros === undefined ? '' : `, until ${expiresAtMicros}`})`;
 }
 
 function pathOf({ bucket, key }: KeyName): string {

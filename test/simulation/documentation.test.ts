@@ -60,6 +60,7 @@ const simulatorCheckers = [
   'cache-matches-disk',
   'one-replica-a-machine',
   'one-cluster',
+  'format-follows-upgrade',
   'watch-tells-in-time',
 ];
 

@@ -4,6 +4,7 @@
  */
 
 import { quorumOf } from '../../src/core/consistency-level.ts';
+import { previousRelease, releaseCommits } from '../../tools/releases.ts';
 import { isExempt } from '../checkers/exemptions.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { SeedPlan } from './plan/seed-plan.ts';
@@ -12,11 +13,25 @@ import { SimulatedNode } from './scenarios/harness/simulated-node.ts';
 import { Timeline } from './scenarios/harness/timeline.ts';
 import { LivenessFailure } from './virtual-time.ts';
 import { clusterId } from './world/node-config.ts';
-import { type NodeProgram, thisRelease } from './world/node-program.ts';
+import { type NodeProgram, releasedProgram, thisRelease } from './world/node-program.ts';
 import { SimulatedNetwork } from './world/simulated-network.ts';
 import type { World } from './world/world.ts';
 
 type Nodes = readonly SimulatedNode[];
+
+export interface FoundingPrograms {
+  /** The last release whose clusters have no UID. It never runs alongside this one. */
+  readonly withoutUids: NodeProgram;
+  readonly previous: NodeProgram;
+}
+
+/** Rejects if the Git history lacks a release. */
+export async function foundingPrograms(): Promise<FoundingPrograms> {
+  return {
+    withoutUids: await releasedProgram(releaseCommits['0.6.0']),
+    previous: await releasedProgram(releaseCommits[previousRelease]),
+  };
+}
 
 export class Foundings {
   readonly #seed: number;
@@ -26,8 +41,9 @@ export class Foundings {
   readonly #violate: (checker: string, message: string) => void;
   /** In random order. */
   readonly #nodes: Nodes;
-  /** The nodes that start with the release before UIDs. */
-  #older: Nodes = [];
+  readonly #programs: FoundingPrograms;
+  /** The program for each node's next start. It defaults to this release. */
+  readonly #installed = new Map<SimulatedNode, NodeProgram>();
   /** What the nodes must agree on. `uid` is the first one that any of them has shown. */
   #cluster: {
     readonly nodes: Nodes;
@@ -39,10 +55,11 @@ export class Foundings {
   constructor(
     world: World,
     plan: SeedPlan,
-    earlier: NodeProgram,
+    programs: FoundingPrograms,
     violate: (checker: string, message: string) => void,
   ) {
     this.#seed = plan.seed;
+    this.#programs = programs;
     this.#random = world.randomFor('foundings');
     this.#time = new Timeline(world.scheduler);
     this.#network = new SimulatedNetwork(world, plan.network);
@@ -70,7 +87,7 @@ export class Foundings {
           id,
           number: index + 1,
           file: { ...shared, node: id, storage: { path: `/simulated/${id}` } },
-          programOf: () => (this.#older.includes(node) ? earlier : thisRelease),
+          programOf: () => this.#installed.get(node) ?? thisRelease,
         },
       );
       nodes.splice(this.#random.below(index + 1), 0, node);
@@ -125,7 +142,10 @@ export class Foundings {
     for (const node of this.#nodes) node.kill();
     const nodes = this.#nodes.slice(0, quorumOf(this.#nodes.length));
     for (const { disk } of nodes) disk.wipe();
-    this.#older = this.#older.filter((node) => !nodes.includes(node) && this.#random.percent(50));
+    for (const node of this.#nodes) {
+      const isBehind = this.#cluster.isUpgraded && !nodes.includes(node) && this.#random.percent(50);
+      this.#install(node, isBehind ? this.#programs.previous : thisRelease, true);
+    }
     this.#cluster = { nodes, buckets: [], isUpgraded: false };
     await this.#start(nodes);
     await this.#put('own', 'quorum');
@@ -137,29 +157,51 @@ export class Foundings {
     await this.#time.advance(4_000);
   }
 
-  /** A rolling upgrade, in which one node may lose its disk, and one is rolled back for a while. */
+  /** A cluster without a UID is upgraded with all nodes stopped, or through the previous release. One node may lose its disk. */
   async #upgrade(): Promise<void> {
     await this.#found(true, 'own');
     const wiped = this.#random.pick([...this.#nodes, undefined]);
-    for (const node of this.#nodes) {
-      node.kill();
-      if (node === wiped) node.disk.wipe();
-      this.#older = this.#older.filter((other) => other !== node);
-      await this.#start([node]);
+    if (this.#random.percent(50)) {
+      for (const node of this.#nodes) {
+        node.kill();
+        this.#install(node, thisRelease, true);
+      }
+      wiped?.disk.wipe();
+    } else {
+      const { previous } = this.#programs;
+      for (const node of this.#nodes) await this.#restartWith(node, previous);
+      // A node must have heard of every member's new release.
+      await this.#time.advance(3_000);
+      const rolledBack = this.#random.pick(this.#nodes.slice(1));
+      for (const node of this.#nodes.toReversed()) {
+        await this.#restartWith(node, thisRelease, node === wiped);
+        if (node !== rolledBack) continue;
+        for (const program of [previous, thisRelease]) {
+          await this.#time.advance(this.#random.between(0, 2_000));
+          await this.#restartWith(node, program);
+        }
+      }
     }
     await this.#startRoughly(this.#nodes);
-    const node = this.#random.pick(this.#nodes);
-    for (const older of [[node], []]) {
-      await this.#time.advance(this.#random.between(0, 2_000));
-      this.#check(node);
-      node.kill();
-      this.#older = older;
-      await this.#start([node]);
-    }
+  }
+
+  async #restartWith(node: SimulatedNode, program: NodeProgram, isWiped = false): Promise<void> {
+    this.#check(node);
+    node.kill();
+    if (isWiped) node.disk.wipe();
+    this.#install(node, program);
+    await this.#start([node]);
+  }
+
+  /** With `isOffline`, the operator declares that all nodes were stopped for the upgrade. Only this release has that setting. */
+  #install(node: SimulatedNode, program: NodeProgram, isOffline = false): void {
+    this.#installed.set(node, program);
+    const offline = isOffline && program === thisRelease && { offline_upgrade: true };
+    node.configure({ storage: { path: `/simulated/${node.id}`, ...offline } });
   }
 
   async #found(isUpgraded: boolean, value: string): Promise<void> {
-    this.#older = isUpgraded ? this.#nodes : [];
+    for (const node of isUpgraded ? this.#nodes : []) this.#install(node, this.#programs.withoutUids);
     this.#cluster = { nodes: this.#nodes, buckets: [], isUpgraded };
     await this.#start(this.#nodes);
     await this.#put(value, 'all');

@@ -4,10 +4,10 @@
  */
 
 import { root } from '../../tools/command.ts';
-import { checkoutOfRelease, type Release, releaseCommits, untaggedReleases } from '../../tools/releases.ts';
+import { checkoutOfRelease, previousRelease, releaseCommits } from '../../tools/releases.ts';
 import { checkRun } from '../checkers/all-checkers.ts';
 import { levelOfAnyNumber } from '../checkers/copies-left.ts';
-import { takeUses, withExemptions } from '../checkers/exemptions.ts';
+import { takeUses } from '../checkers/exemptions.ts';
 import type { ClockMajority, KeyHistory, RunHistory, Violation } from '../checkers/history.ts';
 import { linearizableKeys } from '../checkers/linearizable-keys.ts';
 import { resourcesAtRest } from '../checkers/resources-at-rest.ts';
@@ -20,7 +20,7 @@ import { checkAddresses } from './check-addresses.ts';
 import { checkValues } from './check-values.ts';
 import { Convergence } from './convergence.ts';
 import { accuse, allUp, runTrial, type TrialCluster } from './detection-trial.ts';
-import { Foundings } from './foundings.ts';
+import { type FoundingPrograms, Foundings, foundingPrograms } from './foundings.ts';
 import { guarded, realWork } from './kernel/ambient-guard.ts';
 import { EventOwner, Scheduler } from './kernel/scheduler.ts';
 import { epochMicros, SimulatedClock } from './kernel/simulated-clock.ts';
@@ -31,18 +31,13 @@ import { Onlookers } from './onlookers.ts';
 import { isLinearizable, type KeyName, pathOf, type SeedPlan, type UsersPlan } from './plan/seed-plan.ts';
 import type { RunCounts, SeedResult } from './seed-result.ts';
 import { ttlCounterKeys } from './ttl-counters.ts';
-import { adoptedWithinMs, Users } from './users.ts';
+import { Upgrade } from './upgrade.ts';
+import { Users } from './users.ts';
 import { LivenessFailure, VirtualTime } from './virtual-time.ts';
 import { type ClientLibrary, loadClientLibrary, withSimulatedClients } from './world/client-library.ts';
 import { Cluster } from './world/cluster.ts';
 import { clusterId } from './world/node-config.ts';
-import {
-  type NodeProgram,
-  type ProgramOf,
-  predates,
-  releasedProgram,
-  thisRelease,
-} from './world/node-program.ts';
+import type { ProgramOf } from './world/node-program.ts';
 import { Operator } from './world/operator.ts';
 import { eventKind, type World } from './world/world.ts';
 
@@ -66,6 +61,8 @@ const settleMs = 1_500;
 const absenceGraceMs = 3_000;
 /** The time in which a node measures its free space again. */
 const measuredWithinMs = 700;
+/** A leader ignores clock steps up to this size when it keeps an expiry. */
+const ignoredStepMs = 250;
 
 /** The interval between convergence checks. */
 const pollMs = 20;
@@ -74,11 +71,11 @@ const checkMs = 250;
 
 /** Runs the plan, and reports all failures in the result instead of rejecting. A process can run only one simulation at a time. */
 export async function runSeed(plan: SeedPlan, options: SimulationOptions = {}): Promise<SeedResult> {
-  const programOf = options.programOf ?? (await plannedPrograms(plan));
+  const upgrade = options.programOf === undefined ? await Upgrade.of(plan) : undefined;
   const { users } = plan;
   const libraries = users === undefined ? [] : await clientLibraries(users);
-  const withoutUids = plan.profile === 'foundings' && (await releasedProgram(releaseCommits['0.6.0']));
-  const simulation = new Simulation(plan, { ...options, ...(programOf !== undefined && { programOf }) });
+  const founders = plan.profile === 'foundings' && (await foundingPrograms());
+  const simulation = new Simulation(plan, options, upgrade);
   // Discard what earlier tests in this process have counted.
   takeUses();
   const before = process.getActiveResourcesInfo();
@@ -88,7 +85,7 @@ export async function runSeed(plan: SeedPlan, options: SimulationOptions = {}): 
   };
   process.on('unhandledRejection', onRejection);
   try {
-    if (withoutUids) await guarded(() => simulation.runFoundings(withoutUids));
+    if (founders) await guarded(() => simulation.runFoundings(founders));
     else
       await guarded(() => (users === undefined ? simulation.run() : simulation.runUsers(users, libraries)));
   } catch (error) {
@@ -107,9 +104,7 @@ class Simulation {
   readonly #scheduler = new Scheduler();
   readonly #world: World;
   readonly #cluster: Cluster;
-  readonly #mixesReleases: boolean;
-  /** The programs that the nodes have run so far, if the run mixes releases. */
-  readonly #programs = new Set<NodeProgram>();
+  readonly #upgrade: Upgrade | undefined;
   readonly #recorder: HistoryRecorder;
   readonly #clientOwner = new EventOwner('clients', 63);
   readonly #clientEnv: SimulatedEnv;
@@ -125,7 +120,7 @@ class Simulation {
   #watchCounts: SeedResult['counts']['watches'];
   #reached: readonly string[] = [];
 
-  constructor(plan: SeedPlan, { trace, programOf }: SimulationOptions) {
+  constructor(plan: SeedPlan, { trace, programOf }: SimulationOptions, upgrade: Upgrade | undefined) {
     this.#plan = plan;
     const scheduler = this.#scheduler;
     this.#world = {
@@ -134,15 +129,8 @@ class Simulation {
       randomFor: (name) => new SeededRandom(plan.seed * 0x1_0000 + hashOf(name)),
     };
     const onBug = (node: string, problem: string): void => this.violate('defect', `${node}: ${problem}`);
-    this.#mixesReleases = programOf !== undefined;
-    const notedProgramOf: ProgramOf | undefined =
-      programOf &&
-      ((node, life) => {
-        const program = programOf(node, life);
-        this.#programs.add(program);
-        return program;
-      });
-    this.#cluster = new Cluster(this.#world, plan, onBug, notedProgramOf);
+    this.#upgrade = upgrade;
+    this.#cluster = new Cluster(this.#world, plan, onBug, programOf ?? upgrade?.programOf);
     this.#clientEnv = new SimulatedEnv(this.#world, {
       owner: this.#clientOwner,
       clock: new SimulatedClock(scheduler, { wallOffsetMicros: 0, driftPpm: 0 }),
@@ -172,6 +160,7 @@ class Simulation {
     const isOnTime =
       this.#plan.regions === undefined &&
       this.#plan.features === undefined &&
+      this.#upgrade?.hasFounder !== true &&
       this.#lateFounder === undefined;
     const startedMs = isOnTime ? settleMs : this.#time.nowMs;
     const { faults } = cluster;
@@ -184,14 +173,11 @@ class Simulation {
     let working = 0;
     for (const plan of this.#plan.clients) {
       working++;
-      const client = new WorkloadClient(
-        { ...plan, hasOlderNodes: this.#mixesReleases },
-        {
-          env: this.#clientEnv,
-          recorder: this.#recorder,
-          transports: cluster.connections(plan.name, this.#clientOwner),
-        },
-      );
+      const client = new WorkloadClient(plan, {
+        env: this.#clientEnv,
+        recorder: this.#recorder,
+        transports: cluster.connections(plan.name, this.#clientOwner),
+      });
       scheduler.at(scheduler.nowMicros, this.#clientOwner, eventKind.client, () => {
         void client.run().then(() => {
           working--;
@@ -207,6 +193,7 @@ class Simulation {
 
     faults.heal();
     cluster.space?.makeRoom();
+    await this.#upgrade?.finish();
     cluster.acknowledgements.faultsOver();
     this.#healedMs = this.#time.nowMs;
     this.#clockErrorMs = cluster.clockErrorMsMax;
@@ -255,14 +242,7 @@ class Simulation {
     ];
     const values = checkValues(this.#recorder, cluster, this.#time.nowMs);
     this.#violations.push(...observed, ...checkRun(this.#history), ...values);
-    // Releases before 0.7.0 expire values using the wall clocks of two leaders. Later ones only ignore small steps when they keep
-    // an expiry.
-    const wallErrorMs = 2 * Math.max(this.#clockErrorMs ?? 0, this.#cluster.clockErrorMsMax);
-    this.#violations.push(
-      ...withExemptions(this.#ranBefore('0.7.0') ? ['wrong-clock'] : [], (allowed) =>
-        linearizableKeys(this.#recorder.keyAttempts, allowed.size > 0 ? wallErrorMs + 250 : 250),
-      ),
-    );
+    this.#violations.push(...linearizableKeys(this.#recorder.keyAttempts, ignoredStepMs));
     for (const violation of this.#violations) {
       this.#world.trace?.add({
         atMicros: Math.round(violation.atMs * 1000),
@@ -277,7 +257,7 @@ class Simulation {
   /** Checks only what programs see, so it doesn't wait for the replicas to converge. */
   async runUsers(usersPlan: UsersPlan, libraries: readonly ClientLibrary[]): Promise<void> {
     const [plan, cluster, env, time] = [this.#plan, this.#cluster, this.#clientEnv, this.#time];
-    await this.#startNodes(settleMs + adoptedWithinMs);
+    await this.#startNodes(settleMs);
     if (this.#lateFounder === undefined) await this.#untilReady();
     const connections = cluster.connections('user', this.#clientOwner);
     const operator = () => connections.find(({ isListening }) => isListening) as ExportingTransport;
@@ -292,6 +272,7 @@ class Simulation {
       this.#startOperators();
       await this.#users.work();
       cluster.faults.heal();
+      await this.#upgrade?.finish();
       await this.#endChanges();
       await this.#untilReady();
       await allUp(this.#trialGround());
@@ -299,8 +280,8 @@ class Simulation {
     });
   }
 
-  runFoundings(earlier: NodeProgram): Promise<void> {
-    return new Foundings(this.#world, this.#plan, earlier, (...found) => this.violate(...found)).run();
+  runFoundings(programs: FoundingPrograms): Promise<void> {
+    return new Foundings(this.#world, this.#plan, programs, (...found) => this.violate(...found)).run();
   }
 
   get #lateFounder(): string | undefined {
@@ -311,6 +292,11 @@ class Simulation {
     this.#cluster.startAll(this.#lateFounder);
     const untilMs = waitMs + (this.#lateFounder === undefined ? 0 : absenceGraceMs);
     await this.#time.until(() => this.#time.nowMs >= untilMs, untilMs + 1, 'time passes');
+    await this.#upgrade?.begin({
+      cluster: this.#cluster,
+      time: this.#time,
+      violate: this.violate.bind(this),
+    });
   }
 
   async #shrinkDisks(): Promise<void> {
@@ -419,7 +405,6 @@ class Simulation {
 
   #onlookers(): Onlookers {
     return new Onlookers({
-      hasOlderNodes: this.#mixesReleases,
       plan: this.#plan,
       keys: this.#keys(),
       cluster: this.#cluster,
@@ -521,14 +506,6 @@ class Simulation {
 
   #makeHistory(): RunHistory {
     const keys: KeyHistory[] = [];
-    // The storage formats for linearizable buckets, regions, shards and key groups (which scanners write) include CRDT support.
-    const { clients, scanners = 0 } = this.#plan;
-    const mayBeCounter =
-      scanners > 0 ||
-      this.#plan.features !== undefined ||
-      this.#plan.regions !== undefined ||
-      this.#plan.machines !== undefined ||
-      clients.some(({ profile }) => ['updater', 'linearizer'].includes(profile));
     const attempts = new Map(
       this.#recorder.keys().map((each) => [`${each.bucket}/${each.key}`, each.attempts]),
     );
@@ -540,8 +517,6 @@ class Simulation {
         bucket,
         key,
         ...observed,
-        mayBeCounter,
-        hasRecentReleases: !this.#ranBefore('0.6.0'),
         // This key's writes aren't in the history, so only its convergence is checked.
         ...(key === expiringKey && { witnessed: [] }),
         attempts: isAnyNumber ? all.map((one) => ({ ...one, level: levelOfAnyNumber(one.level) })) : all,
@@ -554,7 +529,6 @@ class Simulation {
       healedMs: this.#healedMs,
       endedMs: this.#time.nowMs,
       omniscient: true,
-      hasOlderNodes: this.#mixesReleases,
       ...(this.#clockErrorMs !== undefined && {
         wallClocks: {
           microsAtZero: epochMicros,
@@ -564,10 +538,6 @@ class Simulation {
         },
       }),
     };
-  }
-
-  #ranBefore(release: Release): boolean {
-    return [...this.#programs].some((program) => predates(program, release));
   }
 }
 
@@ -593,25 +563,9 @@ function countAttempts(history: RunHistory): AttemptCounts {
   return counts;
 }
 
-/** Returns `undefined` if every node runs this checkout. */
-async function plannedPrograms(plan: SeedPlan): Promise<ProgramOf | undefined> {
-  if (plan.profile === 'upgrade' && plan.transactors === undefined) return await eitherRelease(plan);
-  if (plan.profile !== 'upgrade' && plan.users?.story !== 'upgrade') return undefined;
-  const earlier = await releasedProgram(releaseCommits['0.6.0']);
-  return (_, life) => (life === 1 ? earlier : thisRelease);
-}
-
 async function clientLibraries({ story }: UsersPlan): Promise<readonly ClientLibrary[]> {
-  const earlier = story === 'upgrade' ? [await checkoutOfRelease(releaseCommits['0.6.0'])] : [];
-  return await Promise.all([root, ...earlier].map(loadClientLibrary));
-}
-
-/** Picks a release for each process start, which simulates both upgrades and rollbacks. */
-async function eitherRelease({ seed }: SeedPlan): Promise<ProgramOf> {
-  // Consecutive seeds start from different releases.
-  const earlier = untaggedReleases[seed % untaggedReleases.length] as string;
-  const programs = [thisRelease, await releasedProgram(earlier)];
-  return (node, life) => new SeededRandom(seed * 0x1_0000 + hashOf(`program ${node} ${life}`)).pick(programs);
+  const previous = story === 'upgrade' ? [await checkoutOfRelease(releaseCommits[previousRelease])] : [];
+  return await Promise.all([root, ...previous].map(loadClientLibrary));
 }
 
 function hashOf(name: string): number {

@@ -54,7 +54,7 @@ export class Transactors {
       { length: bursts },
       (_, at) => time.nowMs + (at === 0 ? 0 : random.pick(faultsMs) - random.between(5, 100)),
     );
-    // The journal is first requested during the rolling upgrade, and is available soon after it. See `withRollingUpgrade`.
+    // The cluster adopts the newest storage format soon after the rolling upgrade. See `withRollingUpgrade`.
     if (plan.profile === 'upgrade')
       startsMs.push(...[-1, 1, 4].map((seconds) => time.nowMs + 1_000 * (plan.nodes.length + seconds)));
     startsMs.sort((a, b) => a - b);

@@ -8,7 +8,7 @@ import type { Violation } from '../checkers/history.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { copyKey } from '../workload/copy-key.ts';
 import type { ExportingTransport } from '../workload/exporter.ts';
-import { type KeyType, type Moment, TypedKey } from '../workload/typed-key.ts';
+import { type KeyType, TypedKey } from '../workload/typed-key.ts';
 import { conflictPolicyOf, isLinearizableBucket, linearizableBucket } from '../workload/workload-buckets.ts';
 import type { SeedPlan, UsersPlan } from './plan/seed-plan.ts';
 import type { RunCounts } from './seed-result.ts';
@@ -16,7 +16,6 @@ import type { VirtualTime } from './virtual-time.ts';
 import type { ClientLibrary } from './world/client-library.ts';
 import type { Cluster } from './world/cluster.ts';
 import { defaultPorts } from './world/node-config.ts';
-import { thisRelease } from './world/node-program.ts';
 import { keyPrefix } from './world/simulated-disk.ts';
 
 export interface UsersDependencies {
@@ -37,8 +36,6 @@ const shortMs = 1_000;
 const sessionMs = 3_000;
 /** No run lasts this long. */
 const longMs = 1_800_000;
-/** The time in which a new or upgraded cluster must adopt the newest storage format. */
-export const adoptedWithinMs = 3_000;
 const reclaimedWithinMs = 300_000;
 /** A CRDT is reclaimed a minute after it has expired. */
 const crdtReclaimedMs = 65_000;
@@ -58,7 +55,6 @@ export class Users {
   /** The keys that expire, and that no call reads before the end. */
   readonly #abandoned: TypedKey[] = [];
   readonly #violations: Violation[] = [];
-  #legacyUntilMs = 0;
 
   constructor(dependencies: UsersDependencies, plan: UsersPlan) {
     this.#deps = dependencies;
@@ -149,14 +145,14 @@ export class Users {
       () => touch().then(touch),
       () => key.delete(),
       () => key.update(),
-      () => key.update(this.#now().isLegacy ? undefined : extend),
+      () => key.update(extend),
       () => this.#overlap(put, touch, get),
       () => this.#overlap(touch, touch, touch),
       () => this.#overlap(() => key.delete(), touch),
-      () => (this.#now().isLegacy ? key.update() : this.#overlap(() => key.update(), extend)),
+      () => this.#overlap(() => key.update(), extend),
     ];
-    // Two updates would conflict in a bucket with siblings, and the clients of earlier releases lose the touch.
-    if (bucket === 'lww' && this.#plan.story !== 'upgrade')
+    // Two updates would conflict in a bucket with siblings.
+    if (bucket === 'lww')
       steps.push(() => put().then(() => key.update(() => extend().then(() => key.update()))));
     yield put();
     for (let step = 0; step < 5; step++) {
@@ -173,7 +169,7 @@ export class Users {
     const { random, time } = this.#deps;
     const type = random.pick(['counter', 'set'] as const);
     const key = this.#newKey(bucket, type, type);
-    if (type === 'set' && !this.#now().isLegacy) yield key.removeNothing();
+    if (type === 'set') yield key.removeNothing();
     const add = () => key.add(sessionMs);
     const untilMs = time.nowMs + shortMs;
     yield add();
@@ -291,18 +287,10 @@ export class Users {
   #newKey(bucket: string, name: string, type: KeyType): TypedKey {
     const key = new TypedKey(bucket, `${name}-${this.#keys.length}.`, type, {
       client: () => this.#deps.random.pick(this.#clients),
-      now: () => this.#now(),
+      nowMs: () => this.#deps.time.nowMs,
     });
     this.#keys.push(key);
     return key;
-  }
-
-  #now(): Moment {
-    const { cluster, plan, time } = this.#deps;
-    const upgraded = cluster.serving.filter(({ program }) => program === thisRelease);
-    if (this.#plan.story === 'upgrade' && upgraded.length < plan.nodes.length)
-      this.#legacyUntilMs = time.nowMs + adoptedWithinMs;
-    return { atMs: time.nowMs, isLegacy: time.nowMs < this.#legacyUntilMs };
   }
 
   #violate(checker: string, { bucket, key }: TypedKey, message: string): void {

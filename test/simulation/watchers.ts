@@ -28,8 +28,6 @@ export interface WatchersDependencies {
   /** The keys to check. */
   readonly keys: readonly KeyName[];
   readonly cluster: Cluster;
-  /** See `ClientPlan.hasOlderNodes`. */
-  readonly hasOlderNodes: boolean;
   readonly recorder: HistoryRecorder;
   readonly env: SimulatedEnv;
   readonly owner: EventOwner;
@@ -75,12 +73,17 @@ export class Watchers {
       shared?: WatcherOptions['shared'],
     ): Watcher =>
       new Watcher(
-        { env, recorder, random: randomFor(`watcher ${name}`), transports: cluster.connections(name, owner) },
+        {
+          env,
+          recorder,
+          random: randomFor(`watcher ${name}`),
+          transports: cluster.connections(name, owner),
+          latestMicros: () => cluster.latestMicros,
+        },
         {
           name,
           bucket,
           isCurrentWanted,
-          hasOlderNodes: dependencies.hasOlderNodes,
           shared,
           keys: keys.filter((key) => key.bucket === bucket && shared?.isWatched(key.key) !== false),
         },

@@ -24,6 +24,7 @@ import {
   touchMessage,
 } from './intended-operation.ts';
 import { KnownKey } from './known-key.ts';
+import { isLinearizableBucket } from './workload-buckets.ts';
 
 export interface ClientCallsDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
@@ -48,7 +49,6 @@ export class ClientCalls {
   readonly bufferedPercent: number | undefined;
   readonly syncOnePercent: number | undefined;
   readonly writeTimeoutMs: number | undefined;
-  readonly hasOlderNodes: boolean;
   readonly #transports: readonly ClientTransport[];
   readonly #region: ClientRegion | undefined;
   readonly #env: Pick<Env, 'clock' | 'timers'>;
@@ -68,22 +68,13 @@ export class ClientCalls {
       syncOnePercent,
       region,
       writeTimeoutMs,
-      hasOlderNodes = false,
     }: Pick<
       ClientPlan,
-      | 'name'
-      | 'keys'
-      | 'operations'
-      | 'bufferedPercent'
-      | 'syncOnePercent'
-      | 'region'
-      | 'writeTimeoutMs'
-      | 'hasOlderNodes'
+      'name' | 'keys' | 'operations' | 'bufferedPercent' | 'syncOnePercent' | 'region' | 'writeTimeoutMs'
     >,
     dependencies: ClientCallsDependencies,
   ) {
     this.name = name;
-    this.hasOlderNodes = hasOlderNodes;
     this.keys = keys.map((key) => new KnownKey(key));
     this.#operations = operations;
     this.bufferedPercent = bufferedPercent;
@@ -181,6 +172,7 @@ export class ClientCalls {
     timeoutMs: number,
   ): Promise<CallResult<UpdateResponse>> {
     this.#begun++;
+    if (!isLinearizableBucket(request.key?.bucket ?? '')) this.recorder.noteUpdate();
     return through.update(request, { timeoutMs });
   }
 
@@ -239,7 +231,7 @@ export class ClientCalls {
     timeoutMs: number,
     through: ClientTransport,
   ): Promise<readonly Reply[]> {
-    const attempts = items.map((item) => this.#beginWrite(item, through));
+    const attempts = items.map((item, index) => this.#beginWrite(item, through, at(ownOptions, index)));
     const replies: (Reply | undefined)[] = new Array<undefined>(items.length).fill(undefined);
     const mutations = items.map((item, index) => mutationMessage(item, at(ownOptions, index)));
     const end = await through.batchWrite(
@@ -312,10 +304,12 @@ export class ClientCalls {
     });
   }
 
-  #beginWrite(intended: IntendedWrite, through: ClientTransport): WriteAttempt {
+  #beginWrite(intended: IntendedWrite, through: ClientTransport, mayMarkRetry = true): WriteAttempt {
     this.#begun++;
     const { causality, expiry, requestId, known } = intended;
     if (causality.kind !== 'context') known.mayHaveAdded();
+    // Like many programs that use plain gRPC, a quarter of the writes never mark their retries.
+    intended.isRetry = mayMarkRetry && (intended.firstAttempt ?? 0) % 4 !== 0;
     const attempt = this.recorder.beginWrite({
       write: intended.firstAttempt,
       client: this.name,
@@ -331,6 +325,7 @@ export class ClientCalls {
       sloppy: intended.sloppy,
       durability: intended.durability,
       requestId: requestId === undefined ? undefined : toHex(requestId),
+      isRetry: intended.isRetry,
       ttlMs: expiry.kind === 'never' ? undefined : expiry.ms,
     });
     if (requestId !== undefined) intended.firstAttempt ??= attempt.id;

@@ -99,6 +99,7 @@ export class HistoryRecorder {
   readonly #keys = new Map<string, KeyLog>();
   #nextId = 1;
   #underWay = 0;
+  #hasSentUpdate = false;
 
   constructor({ clock, clusterId, trace, onBegun, onReadDone, onWriteDone }: HistoryRecorderDependencies) {
     this.#clock = clock;
@@ -148,6 +149,11 @@ export class HistoryRecorder {
 
   get nowMs(): number {
     return this.#clock.monotonicMs();
+  }
+
+  /** Call this before sending a CRDT update to a bucket that isn't linearizable. */
+  noteUpdate(): void {
+    this.#hasSentUpdate = true;
   }
 
   beginUpdate({ bucket, key }: KeyName, member: string | undefined, hasContext: boolean): UpdateAttempt {
@@ -239,6 +245,7 @@ export class HistoryRecorder {
 
   writeFailed(attempt: WriteAttempt, { code, message, detail }: CallFailure): void {
     this.#end(attempt);
+    attempt.mayBeCounter = this.#hasSentUpdate;
     const certain = detail !== undefined && detail.writeOutcome === WriteOutcome.WRITE_OUTCOME_NOT_APPLIED;
     attempt.outcome = certain
       ? { kind: 'not-applied', code, reason: detail.reason, message }
@@ -367,7 +374,8 @@ export function addedDot(before: SeenContext, after: SeenContext): DotName | und
 function beginningOf(attempt: WriteAttempt): string {
   const { action, value, causality, level, sloppy, durability, requestId, ttlMs, write, id } = attempt;
   const what = value === undefined ? action : `${action} ${value}`;
-  const again = write === id ? '' : `, again (write ${write})`;
+  const again =
+    write === id ? '' : `, again${attempt.isRetry === true ? ' as a retry' : ''} (write ${write})`;
   const lifetime = ttlMs === undefined ? '' : `, ttl ${ttlMs} ms`;
   const named = requestId === undefined ? '' : `, request ${requestId}`;
   return `${what}, ${causality}, at ${level}${sloppy === true ? ' (sloppy)' : ''}, ${durability}${lifetime}${named}${again}`;

@@ -1,4 +1,4 @@
-/** Describes a client's next operation and builds its request. A retry sends an identical message. */
+/** Describes a client's next operation and builds its request. A retry sends the same message, but may set `retry`. */
 
 import { assert } from '../../src/core/assert.ts';
 import type { Duration } from '../../src/gen/google/protobuf/duration.ts';
@@ -67,6 +67,8 @@ export interface IntendedWrite {
   readonly timeoutMs: number;
   /** The ID of the first attempt, once a write with a request ID has been sent. */
   firstAttempt: number | undefined;
+  /** True if the current attempt is marked as a retry. */
+  isRetry?: boolean;
 }
 
 export interface IntendedRead {
@@ -104,7 +106,7 @@ function keyMessage({ name }: KnownKey): Key {
 export function writeOptionsMessage(
   write: Pick<
     IntendedWrite,
-    'level' | 'levelForm' | 'sloppy' | 'durability' | 'durabilityNamed' | 'requestId'
+    'level' | 'levelForm' | 'sloppy' | 'durability' | 'durabilityNamed' | 'requestId' | 'isRetry'
   >,
 ): WriteOptions {
   return {
@@ -112,6 +114,7 @@ export function writeOptionsMessage(
     handoff: write.sloppy ? Handoff.HANDOFF_SLOPPY : Handoff.HANDOFF_UNSPECIFIED,
     durability: write.durabilityNamed ? durabilities[write.durability] : Durability.DURABILITY_UNSPECIFIED,
     requestId: write.requestId ?? noBytes,
+    ...(write.isRetry === true && { retry: true }),
   };
 }
 

@@ -6,14 +6,10 @@ import type { KindredError } from '../../clients/typescript/src/error.ts';
 import type { MapCall, MapRequest } from '../checkers/behaves-like-a-map.ts';
 import { defaultTtlMs } from './workload-buckets.ts';
 
-export interface Moment extends Pick<MapCall, 'isLegacy'> {
-  readonly atMs: number;
-}
-
 export interface TypedKeyDependencies {
   /** Chooses the client for the next call. */
   readonly client: () => Client;
-  readonly now: () => Moment;
+  readonly nowMs: () => number;
 }
 
 export type KeyType = 'value' | 'counter' | 'set';
@@ -76,12 +72,13 @@ export class TypedKey {
    */
   async watch(during: () => Promise<void>, lagMs: number): Promise<void> {
     const request = { kind: 'get', via: 'watch' } as const;
-    const start = this.#deps.now();
+    const startMs = this.#deps.nowMs();
     const controller = new AbortController();
     const started = Promise.withResolvers<void>();
     let copy: string | undefined;
     let isSynced = false;
-    const observe = (since: Moment): void => this.#push(request, since, { outcome: 'done', result: copy });
+    const observe = (sinceMs: number): void =>
+      this.#push(request, sinceMs, { outcome: 'done', result: copy });
     const watching = endingOf(async () => {
       const options = { reportExpiry: true, signal: controller.signal };
       for await (const event of this.#typed().watchKey(this.key, options)) {
@@ -92,16 +89,16 @@ export class TypedKey {
         if (event.kind === 'gap') copy = undefined;
         // A watch that switches replicas can replay older values, but it must not invent a deletion.
         if (event.kind === 'synced' || (isSynced && before !== undefined && copy === undefined))
-          observe(start);
+          observe(startMs);
         if (isSynced) started.resolve();
       }
     }).finally(() => {
       isSynced = false;
     });
     if (await Promise.race([started.promise.then(() => true), watching.then(() => false)])) await during();
-    const end = this.#deps.now();
-    if (isSynced) observe({ ...start, atMs: Math.max(start.atMs, end.atMs - lagMs) });
-    else this.#push(request, start, { outcome: 'not-applied', result: 'not synced' });
+    const endMs = this.#deps.nowMs();
+    if (isSynced) observe(Math.max(startMs, endMs - lagMs));
+    else this.#push(request, startMs, { outcome: 'not-applied', result: 'not synced' });
     controller.abort();
     await watching;
   }
@@ -128,18 +125,18 @@ export class TypedKey {
   async update(between?: () => Promise<void>): Promise<void> {
     const stored = this.#nextValue();
     let request: MapRequest = { kind: 'get' };
-    let start = this.#deps.now();
+    let startMs = this.#deps.nowMs();
     const ending = await endingOf(async () => {
       await this.#typed().update(this.key, async (current) => {
-        this.#push({ kind: 'get' }, start, { outcome: 'done', result: current?.name });
+        this.#push({ kind: 'get' }, startMs, { outcome: 'done', result: current?.name });
         if (request.kind === 'get') await between?.();
         const value = stored.name;
         request = current ? { kind: 'replace', value } : { kind: 'put', value, ttlMs: this.#defaultTtlMs };
-        start = this.#deps.now();
+        startMs = this.#deps.nowMs();
         return stored;
       });
     });
-    this.#push(request, start, ending);
+    this.#push(request, startMs, ending);
   }
 
   /** Increments the counter, or adds a new member to the set. The result is one replica's view, so it isn't recorded. */
@@ -172,14 +169,12 @@ export class TypedKey {
   }
 
   async #record(request: MapRequest, call: () => Promise<unknown>): Promise<void> {
-    const start = this.#deps.now();
-    this.#push(request, start, await endingOf(call));
+    const startMs = this.#deps.nowMs();
+    this.#push(request, startMs, await endingOf(call));
   }
 
-  #push(request: MapRequest, start: Moment, ending: Ending): void {
-    const end = this.#deps.now();
-    const { atMs: startMs, isLegacy } = start;
-    this.calls.push({ ...request, ...ending, startMs, endMs: end.atMs, isLegacy });
+  #push(request: MapRequest, startMs: number, ending: Ending): void {
+    this.calls.push({ ...request, ...ending, startMs, endMs: this.#deps.nowMs() });
   }
 }
 

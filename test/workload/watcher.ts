@@ -46,13 +46,14 @@ export interface WatcherDependencies {
   readonly recorder: Pick<HistoryRecorder, 'open'>;
   /** One per member, updated as the membership changes. */
   readonly transports: readonly WatchingTransport[];
+  /** Returns the latest time that any node may have assumed so far. */
+  readonly latestMicros: () => number;
 }
 
 export interface WatcherOptions {
   readonly name: string;
   readonly bucket: string;
   readonly isCurrentWanted: boolean;
-  readonly hasOlderNodes: boolean;
   /** The keys to check. */
   readonly keys: readonly KeyName[];
   /** Set for a watcher that shares its node with others. It watches only part of the bucket, and never rolls back or starts over. */
@@ -97,7 +98,7 @@ export class Watcher {
     this.#deps = dependencies;
     this.#options = options;
     this.name = options.name;
-    this.watched = new WatchedKeys(options.name);
+    this.watched = new WatchedKeys(options.name, dependencies.latestMicros);
     this.#keys = new Set(options.keys.map(({ key }) => key));
   }
 
@@ -198,7 +199,7 @@ export class Watcher {
   #drawSleep(): Sleep {
     const { random, env } = this.#deps;
     const awoke = (waiting: number): void =>
-      this.watched.awoke(this.#options.bucket, waiting, env.clock.monotonicMs(), this.#options.hasOlderNodes);
+      this.watched.awoke(this.#options.bucket, waiting, env.clock.monotonicMs());
     return { forMs: random.between(1_000, 5_000), awoke };
   }
 

@@ -50,6 +50,32 @@ export const brokenExpiry: readonly BrokenVersion[] = [
     ],
   },
   {
+    name: 'context-excuses-lower-timestamp',
+    bug: 'A last-write-wins write with a context is never stamped again, so it loses to an earlier put that its writer has not read.',
+    repeats: 'Release 0.7.0',
+    profile: 'skew',
+    patches: [
+      {
+        file: 'src/coordinator/restamp.ts',
+        was: 'intent.keepsLater !== true',
+        becomes: "intent.keepsLater !== true && intent.causality.kind === 'blind'",
+      },
+    ],
+  },
+  {
+    name: 'retry-describes-itself',
+    bug: 'A retry that finds too few replicas reports that its write was not applied, although its first attempt was stored.',
+    repeats: 'Release 0.7.0',
+    profile: 'partition',
+    patches: [
+      {
+        file: 'src/key-value/operation.ts',
+        was: 'followsUnknown: isFromClient && followsUnknownAttempt(method, this.#options),',
+        becomes: 'followsUnknown: false,',
+      },
+    ],
+  },
+  {
     name: 'leader-trusts-own-age',
     bug: 'A leader ignores the ages that other replicas report, so a TTL starts over on a new member.',
     repeats: 'Release 0.6.0',

@@ -15,6 +15,22 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [{ file: feed, was: 'if (wait !== undefined) stored.add(wait);', becomes: '' }],
   },
   {
+    name: 'touch-not-told',
+    bug: 'a touch that changes a TTL does not enter the change log, so a watcher keeps the old expiration time',
+    repeats: 'change feeds that ignore changes to metadata',
+    patches: [
+      {
+        file: 'src/watch/core/visible-change.ts',
+        was: 'return !onlyReclaims(before, after);',
+        becomes: `{
+          const shape = (record) => JSON.stringify(decodeRecord(record).versions.map(({ dot, expiresAt }) => [dot, expiresAt === undefined]));
+          const isTouch = before instanceof Uint8Array && decodeRecord(after).state === undefined && shape(before) === shape(after);
+          return !isTouch && !onlyReclaims(before, after);
+        }`,
+      },
+    ],
+  },
+  {
     name: 'log-name-used-again',
     bug: 'the change log reuses its name after a restart, so the same offsets refer to different changes',
     repeats: 'offsets that outlive the log they point into',

@@ -4,6 +4,7 @@ import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { isReconfiguration, reconfigurationProfiles } from './draw-reconfiguration.ts';
 import { withForgetfulNode } from './forgetful-node.ts';
 import type { DetectionTrial, PlanProfile, RepairPlan, SeedPlan } from './seed-plan.ts';
+import { startsInOldFormat } from './starting-format.ts';
 
 /** Each profile's percentage of the seeds without membership changes. */
 const shares: Readonly<Record<PlanProfile, number>> = {
@@ -103,9 +104,9 @@ export function withClosedEpochs(random: SeededRandom, plan: SeedPlan): SeedPlan
   const { profile, faults, repair, rarePaths } = plan;
   const spareMs = random.between(800, 2_500);
   const newEpochs = random.between(5, 40);
-  // Each new map restarts the delay, so membership changes rarely leave enough time. Compaction also prevents a downgrade.
+  // Each new map restarts the delay, so membership changes rarely leave enough time.
   const isLeftOut = random.percent(profile !== undefined && isReconfiguration(profile) ? 80 : 15);
-  if (isLeftOut || profile === 'upgrade' || repair === undefined) return plan;
+  if (isLeftOut || startsInOldFormat(plan) || repair === undefined) return plan;
   const delaysMs = faults.map((fault) =>
     fault.kind === 'partition' ? fault.forMs : fault.kind === 'slow-link' ? fault.extraMs : 0,
   );

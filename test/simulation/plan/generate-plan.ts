@@ -37,6 +37,7 @@ import type {
   SeedPlan,
 } from './seed-plan.ts';
 import { slowNodesPlanOf, withSlowNodes } from './slow-nodes.ts';
+import { startsInOldFormat, withStartingFormat } from './starting-format.ts';
 import {
   backupsPlanOf,
   transactionsPlanOf,
@@ -276,16 +277,16 @@ function profilePlanOf(seed: number, about: PlanProfile | undefined): SeedPlan {
     withLowDisks(withSharedReads(mayHaveUpdaters(closing)), mayStep ? 10 : 0),
     mayStep ? 10 : 0,
   );
-  if (profile === 'upgrade') return withRollingUpgrade(stepping);
+  if (profile === 'upgrade') return withStartingFormat(withRollingUpgrade(stepping));
   return withTransactors(withSlowNodes(stepping, mayStep ? 33 : 0), mayStep ? 20 : 0);
 }
 
-/** Adds CRDT clients to `updates` seeds and to half of the later seeds. Earlier releases don't support them. */
+/** Adds CRDT clients to `updates` seeds and to half of the later seeds. */
 function mayHaveUpdaters(plan: SeedPlan): SeedPlan {
   const { seed, profile } = plan;
   const random = new SeededRandom(seed + updatingStream);
   const count = random.between(2, 4);
-  const isDrawn = seed >= firstSeedWithUpdates && profile !== 'upgrade' && random.percent(50);
+  const isDrawn = seed >= firstSeedWithUpdates && !startsInOldFormat(plan) && random.percent(50);
   return isDrawn || profile === 'updates' ? withUpdaters(random, plan, count) : plan;
 }
 

@@ -11,8 +11,7 @@ const wholeRunMs = 1_000_000;
 export function withLateFounder(plan: SeedPlan): SeedPlan {
   const { seed, nodes, faults, regions, reconfiguration, users } = plan;
   const random = new SeededRandom(seed + lateStream);
-  // An earlier release founds the cluster in the story `upgrade`.
-  if (!random.percent(25) || regions !== undefined || users?.story === 'upgrade') return plan;
+  if (!random.percent(25) || regions !== undefined) return plan;
   const founders = nodes.filter((node) => reconfiguration?.joining.includes(node) !== true);
   // A late founder has an empty disk, and a plan may lose only one disk. If it already loses one, that node is the late founder.
   const victim = faults.find(isForgetful);

@@ -79,7 +79,7 @@ export const userStories = [
 ] as const;
 
 export interface UsersPlan {
-  /** With `lag`, no call may fail. With `upgrade`, each node runs release 0.6.0 until it restarts. */
+  /** With `lag`, no call may fail. With `upgrade`, each node runs the previous release until it restarts. */
   readonly story: (typeof userStories)[number];
   /** How long the programs run, unless a membership change takes longer. */
   readonly spanMs: number;
@@ -319,8 +319,6 @@ export interface ClientPlan {
   /** The percentage of the remaining writes that use SYNC_ONE. The default is low. */
   readonly syncOnePercent?: number | undefined;
   readonly region?: ClientRegionPlan | undefined;
-  /** True if nodes may run an earlier release, which accepts any revision for a key that was never written. */
-  readonly hasOlderNodes?: boolean | undefined;
   /** The timeout of writes, unless the client's profile sets one. By default, it is random and sometimes very short. */
   readonly writeTimeoutMs?: number | undefined;
 }

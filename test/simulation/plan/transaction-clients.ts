@@ -15,6 +15,7 @@ import {
   type SeedPlan,
 } from './seed-plan.ts';
 import { withSlowNodes } from './slow-nodes.ts';
+import { startsInOldFormat } from './starting-format.ts';
 
 /** Separate random streams leave the rest of each plan unchanged. */
 const clientStream = 0x1_0000_0000 * 0x7478;
@@ -65,13 +66,9 @@ export function backupsPlanOf(
   return withBackupStories(random, { ...plan, profile, rarePaths, backupWriters: random.between(1, 3) });
 }
 
-/**
- * Turns 30% of the `upgrade` plans into a rolling upgrade from 0.6.0 under transactions. It has no rollbacks, because the journal
- * prevents them. The first seeds, which cover each release once, stay as they are. The choice is random, because the remainder of the
- * seed selects the release, and a fixed pattern could always displace the same releases.
- */
+/** Turns 30% of the `upgrade` plans with a new cluster into a rolling upgrade under transactions, which has no rollbacks. */
 export function withRollingUpgrade(plan: SeedPlan): SeedPlan {
-  if (plan.seed < 14 || !new SeededRandom(plan.seed + rollingStream).percent(30)) return plan;
+  if (startsInOldFormat(plan) || !new SeededRandom(plan.seed + rollingStream).percent(30)) return plan;
   const firstId = Math.max(0, ...plan.faults.map(({ id }) => id)) + 1;
   const restarts = plan.nodes.map(
     (node, at): FaultPlan => ({

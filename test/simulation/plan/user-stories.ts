@@ -18,8 +18,7 @@ const wholeRunMs = 1_000_000;
 const newNode = 'n5';
 const hourMs = 3_600_000;
 
-/** Release 0.6.0 trusts its own clock. */
-const clockStories = userStories.filter((story) => story !== 'upgrade' && story !== 'wrong-clock');
+const clockStories = userStories.filter((story) => story !== 'wrong-clock');
 
 /** The profile `user-clocks` adds one wrong clock to a scenario. It is wrong from the start, or jumps and may be corrected again. */
 export function userClocksPlanOf(seed: number): SeedPlan {

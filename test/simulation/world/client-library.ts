@@ -104,7 +104,7 @@ function replace(target: object, properties: object): () => void {
 
 /** Carries calls that have one request. A cancellation never reaches the node, which continues until the call's deadline. */
 class SimulatedChannel {
-  /** The client of release 0.6.0 wraps this function. */
+  /** The client library wraps this function. */
   readonly subchannelPool: object = { getOrCreateSubchannel: () => {} };
   readonly #env: Env;
   readonly #connection: () => ClientConnection | undefined;

@@ -19,7 +19,7 @@ export class ClockObserver {
     this.#nowMs = nowMs;
   }
 
-  /** Call this when a process starts serving. An earlier release measures no clocks, so its lapse lasts until its next start. */
+  /** Call this when a process starts serving. */
   serves(process: SimulatedProcess): void {
     this.#setLapse(process, false);
     this.#setLapse(process, true, process.startedMs);

@@ -1,7 +1,6 @@
 /** The machines, network and disk observers of one simulated cluster. */
 
 import type { NodeSnapshot } from '../../../src/admin/diagnostic-service.ts';
-import { touchesFormat } from '../../../src/core/format-numbers.ts';
 import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../../src/core/layout/token.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';
@@ -12,9 +11,7 @@ import type {
   KeyHistory,
   MortalRecord,
   ReplicaState,
-  WriteAttempt,
 } from '../../checkers/history.ts';
-import { endOf } from '../../checkers/known-versions.ts';
 import { lacksContext } from '../../checkers/local-stays-local.ts';
 import { recordKeyOfText, textOfKey } from '../../workload/key-text.ts';
 import { conflictPolicyOf } from '../../workload/workload-buckets.ts';
@@ -121,7 +118,6 @@ export class Cluster {
   readonly disks: readonly SimulatedDisk[];
   /** See `LocalRun.lackingContext`. */
   readonly lackingContext: Set<number> = new Set();
-  readonly #touches: WriteAttempt[] = [];
   readonly #graceMs: number | undefined;
   readonly #clocks = new ClockObserver(() => this.#nowMs);
   #clockErrorMsEver = 0;
@@ -307,18 +303,14 @@ export class Cluster {
     );
   }
 
-  /** A node that has lost its disk or has just joined can lack format 14, and may get a touch that is still in flight. */
-  #watchCopies(process: SimulatedProcess): void {
-    process.disk.onStored((key) => {
-      if (key[0] !== keyPrefix.record || !lacksTouches(process)) return;
-      for (const touch of this.#touches) if (endOf(touch) >= this.#nowMs) touch.mayCopy = true;
-    });
-  }
-
   /** The fault `late-founder` starts the `absent` node later. */
   startAll(absent?: string): void {
-    for (const process of this.#processes.values()) this.#watchCopies(process);
     for (const process of this.#processes.values()) if (process.id !== absent) process.start();
+  }
+
+  /** All nodes, including those that are down or aren't members. */
+  get processes(): readonly SimulatedProcess[] {
+    return [...this.#processes.values()];
   }
 
   /** The members that are serving. */
@@ -332,10 +324,9 @@ export class Cluster {
     return restarts;
   }
 
-  /** The start time of each node's current process. Omits earlier releases, which don't remember the attempts of a request. */
+  /** The start time of each node's current process. */
   get startedMs(): ReadonlyMap<string, number> {
-    const remembering = [...this.#processes].filter(([, { program }]) => program === thisRelease);
-    return new Map(remembering.map(([node, { startedMs }]) => [node, startedMs]));
+    return new Map([...this.#processes].map(([node, { startedMs }]) => [node, startedMs]));
   }
 
   get work(): RepairWork {
@@ -372,9 +363,7 @@ export class Cluster {
   assessments(): readonly Assessment[] {
     const assessments: Assessment[] = [];
     for (const { id, node } of this.#processes.values()) {
-      for (const alarm of node?.snapshot.alarms ?? []) {
-        // In earlier releases, an alarm is only its text.
-        const summary = typeof alarm === 'string' ? alarm : alarm.summary;
+      for (const { summary } of node?.snapshot.alarms ?? []) {
         const [, accused, state, reason] = /^(n[\d-]+) is (suspect|failed): (.*)$/.exec(summary) ?? [];
         if (accused === undefined || reason === undefined) continue;
         assessments.push({ by: id, node: accused, state: state as Assessment['state'], reason });
@@ -440,6 +429,11 @@ export class Cluster {
   /** The wall clock of each node, including those that are down or aren't members. */
   get wallClocksMs(): number[] {
     return [...this.#processes.values()].map(({ clock }) => clock.wallMicros() / 1000);
+  }
+
+  /** The latest time that any node may have assumed so far. A node that follows a peer's clock can overestimate it a little. */
+  get latestMicros(): number {
+    return this.#wallMicrosMax(0) + 1_000 * hybridAheadMs;
   }
 
   /** The largest wall clock error since the last `forgetClockErrors`. */
@@ -543,12 +537,8 @@ export class Cluster {
     });
   }
 
-  /** Notes whether the attempt may copy a value or wait for another region. */
+  /** Notes whether the attempt may wait for another region. */
   attemptBegun(attempt: Attempt): void {
-    if (attempt.kind === 'write' && attempt.action === 'touch') {
-      attempt.mayCopy = this.serving.some(lacksTouches);
-      this.#touches.push(attempt);
-    }
     if (this.#regions?.isLocallyCalm !== true) return;
     const { ofNodes } = this.#regions;
     const { replicas } = this.observed(attempt.bucket, attempt.key);
@@ -654,8 +644,4 @@ export class Cluster {
     for (const { node } of this.#processes.values()) sum += node?.snapshot.gauges[gauge] ?? 0;
     return sum;
   }
-}
-
-function lacksTouches({ parts }: SimulatedProcess): boolean {
-  return (parts?.store.identity.writtenFormat ?? 0) < touchesFormat;
 }

@@ -7,13 +7,13 @@ import { parseConfig } from '../../../src/config/parse-config.ts';
 import { knobs } from '../../../src/config/schema.ts';
 import { encodeMap } from '../../../src/core/cluster-map/cluster-map.ts';
 import { Node } from '../../../src/node/node.ts';
-import { checkoutOfRelease, type Release, releaseCommits, releases } from '../../../tools/releases.ts';
+import { checkoutOfRelease, previousRelease, releaseCommits } from '../../../tools/releases.ts';
 import { clientPortOpener } from './client-port.ts';
 
 export interface NodeProgram {
   readonly name: string;
-  /** Undefined for this checkout, and for a commit that has no version of its own. */
-  readonly release?: Release | undefined;
+  /** True for a release that can't be a peer of this one. It only creates the stores that a run starts from. */
+  readonly isFounderOnly?: boolean;
   readonly startNode: typeof Node.start;
   readonly clientPortOpener: typeof clientPortOpener;
   readonly parseConfig: typeof parseConfig;
@@ -31,12 +31,6 @@ export const thisRelease: NodeProgram = {
   parseConfig,
   knobs: new Set(knobs().map(({ path }) => path)),
 };
-
-/** Returns true unless the program is known to be this release or a later one. */
-export function predates(program: NodeProgram, release: Release): boolean {
-  if (program.release === undefined) return program !== thisRelease;
-  return releases.indexOf(program.release) < releases.indexOf(release);
-}
 
 /** Indexed by commit. */
 const loaded = new Map<string, Promise<NodeProgram>>();
@@ -67,7 +61,7 @@ async function load(commit: string): Promise<NodeProgram> {
   const released = node['Node'] as unknown as typeof Node;
   return {
     name: `the release at ${commit.slice(0, 8)}`,
-    release: releases.find((release) => releaseCommits[release] === commit),
+    isFounderOnly: commit !== releaseCommits[previousRelease],
     startNode: (given, overrides) => released.start(given, withEncodedMap(overrides)),
     clientPortOpener: port['clientPortOpener'] as unknown as typeof clientPortOpener,
     parseConfig: config['parseConfig'] as unknown as typeof parseConfig,

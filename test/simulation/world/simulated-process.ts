@@ -168,9 +168,9 @@ export class SimulatedProcess {
     return this.#life?.node;
   }
 
-  /** The components of the running node, unless it is an earlier release. */
+  /** The components of the running node, unless its release only founds clusters. */
   get parts(): Node['parts'] | undefined {
-    return this.program === thisRelease ? this.node?.parts : undefined;
+    return this.program.isFounderOnly === true ? undefined : this.node?.parts;
   }
 
   get port(): SimulatedClientPort | undefined {

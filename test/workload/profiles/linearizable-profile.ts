@@ -167,16 +167,12 @@ function stateOf({ versions, revision = 0 }: GetResponse): Seen {
   return { state: body?.$case === 'value' ? Number(Buffer.from(body.value.data).toString()) : 0, revision };
 }
 
-function drawTest(
-  { random, hasOlderNodes }: ClientCalls,
-  kind: KeyAttempt['kind'],
-  seen: Seen,
-): KeyTest | undefined {
+function drawTest({ random }: ClientCalls, kind: KeyAttempt['kind'], seen: Seen): KeyTest | undefined {
   if (kind === 'touch') return { kind: 'present' };
   const drawn = random.below(100);
   if (drawn < 45) return { kind: 'unchanged', since: seen.state };
   if (drawn < 75) return { kind: kind === 'put' ? 'absent' : 'present' };
-  return drawn >= 90 && seen.state === 0 && !hasOlderNodes ? { kind: 'foreign' } : undefined;
+  return drawn >= 90 && seen.state === 0 ? { kind: 'foreign' } : undefined;
 }
 
 function conditionOf(test: KeyTest, { revision }: Seen): PutRequest['condition'] {
