@@ -196,7 +196,7 @@ class HistoryModel {
     const order = [dot.replica, dot.epoch, dot.counter] as const;
     const writtenAt = made?.writtenAt ?? 0;
     const specified = { request: write, past, named: past, recorded: past, sight: write, order, writtenAt };
-    const sets = specification.write(local, specified, { remembered: 0, isOld: false });
+    const sets = specification.write(local, specified, 0);
     replicas.notify(`n${node.index} creates write ${write} = ${dotText(dot)}, having seen ${setText(past)}`);
     if (isFallback) {
       const state = replicas.stateOf(record, sets);

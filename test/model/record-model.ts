@@ -39,12 +39,10 @@ import {
   nothing,
   RecordSpecification,
   type SetState,
-  type SpecifiedReplica,
   type SpecifiedWrite,
   setText,
   writesMax,
 } from './record-specification.ts';
-import { releasedRules } from './released-rules.ts';
 
 export interface Violation {
   readonly kind:
@@ -97,8 +95,6 @@ class State implements SetState {
 
 interface Replica {
   readonly index: number;
-  /** The rules of release 0.1 until the node is upgraded. The upgrade keeps its records. */
-  rules: RecordRules;
   requests: RequestMemory;
   /** The writes in `requests`, as a set. */
   remembered: number;
@@ -162,7 +158,6 @@ class RecordRun {
   /** The dot of each write, indexed as in the specification. */
   readonly #dots: Dot[] = [];
   readonly #replicasForget: boolean;
-  readonly #hasOldNode: boolean;
   /** Whether clients reuse a request ID for a different value, as a buggy program might. */
   readonly #idsAreReused: boolean;
   /** A non-replica that accepts writes while the replicas are down. It has no record of the key and stores nothing. */
@@ -189,15 +184,11 @@ class RecordRun {
     const count = random.between(3, 5);
     this.#acknowledgementsNeeded = random.between(2, count - 1);
     this.#replicasForget = random.percent(60);
-    const old = random.percent(25) ? random.below(count) : -1;
-    this.#hasOldNode = old >= 0;
-    this.#idsAreReused = !this.#hasOldNode && seed % 8 === 3;
-    for (let index = 0; index < count; index++) this.#replicas.push(this.#newReplica(index, index === old));
-    this.#fallbackNode = seed % 8 === 7 ? this.#newReplica(replicaIds.length - 1, false) : undefined;
+    this.#idsAreReused = seed % 8 === 3;
+    for (let index = 0; index < count; index++) this.#replicas.push(this.#newReplica(index));
+    this.#fallbackNode = seed % 8 === 7 ? this.#newReplica(replicaIds.length - 1) : undefined;
     for (let i = 0; i < 3; i++) this.#readers.push({ token: undefined, past: 0 });
-    trace?.(
-      `${count} replicas${old < 0 ? '' : `, r${old} of release 0.1`}, ${this.#acknowledgementsNeeded} acknowledge, ${this.#policy}`,
-    );
+    trace?.(`${count} replicas, ${this.#acknowledgementsNeeded} acknowledge, ${this.#policy}`);
   }
 
   play(): Violation | undefined {
@@ -281,7 +272,7 @@ class RecordRun {
     const replica = isFallback ? (this.#fallbackNode as Replica) : primary;
     const { state } = replica;
     const local = state.record;
-    const decision = replica.rules.decide(local, request.intent, {
+    const decision = this.#rules.decide(local, request.intent, {
       bucket: { conflictPolicy: this.#policy, siblingsMax: 100 },
       own: replica.own,
       nowMicros: this.#nowMicros + replica.skewMicros,
@@ -324,7 +315,7 @@ class RecordRun {
           writtenAt: version?.writtenAt ?? 0,
           sight: this.#sightOf(clock),
         },
-        this.#specified(replica),
+        replica.remembered,
       );
       this.#registerDot(dot, write);
       if (version !== undefined) replica.requests.remember(recordKey, version);
@@ -391,14 +382,12 @@ class RecordRun {
     replica.requests.learn(recordKey, incoming);
     for (const { dot } of incoming.versions) replica.remembered |= 1 << this.#writeOf(dot);
     const requests = { memory: replica.requests, recordKey };
-    const record = replica.rules.receive(local, incoming, this.#policy, replica.own, requests);
+    const record = this.#rules.receive(local, incoming, this.#policy, replica.own, requests);
     if (record === local) return false;
     const bytes = record === incoming ? (message.bytes as Uint8Array) : encodeRecord(record, crc32);
     if (state.bytes !== undefined && equalBytes(bytes, state.bytes)) return false;
     const sets =
-      state.bytes === undefined
-        ? message
-        : this.#specification.merge(state, message, this.#specified(replica));
+      state.bytes === undefined ? message : this.#specification.merge(state, message, replica.remembered);
     const next = bytes === message.bytes && sets === message ? message : new State(bytes, sets);
     this.#store(replica, next, record);
     this.#trace?.(`r${replica.index} receives ${setText(message.held)}, holds ${setText(next.held)}`);
@@ -437,14 +426,12 @@ class RecordRun {
     const second = random.pick(this.#replicas);
     if (first.state.bytes === undefined || second.state.bytes === undefined) return;
     if (equalBytes(first.state.bytes, second.state.bytes)) return;
-    const record = first.rules.merge(
+    const record = this.#rules.merge(
       first.state.record as VersionedRecord,
       second.state.record as VersionedRecord,
       this.#policy,
     );
-    const isOld = first.rules === releasedRules;
-    const at = isOld ? this.#specified(first) : undefined;
-    const merged = this.#specification.merge(first.state, second.state, at);
+    const merged = this.#specification.merge(first.state, second.state);
     const state = new State(encodeRecord(record, crc32), merged);
     this.#trace?.(`a read merges r${first.index} and r${second.index}: ${setText(state.held)}`);
     for (const to of [first, second, random.pick(this.#replicas)]) {
@@ -465,7 +452,6 @@ class RecordRun {
     if (this.#random.percent(30)) {
       const restarted = this.#random.pick(this.#replicas);
       this.#restart(restarted);
-      if (this.#random.percent(50)) restarted.rules = this.#rules;
       this.#trace?.(`r${restarted.index} restarts`);
       return;
     }
@@ -540,7 +526,7 @@ class RecordRun {
     if (lost !== 0) this.#report('acknowledged write lost', `${setText(lost)}; ${where}`);
     if (reappeared !== 0) this.#report('superseded write reappeared', `${setText(reappeared)}; ${where}`);
     // A write that replaced a request may have been lost in transit if a fallback node created it.
-    const mayShow = this.#replicasForget || this.#hasOldNode || this.#fallbackNode !== undefined;
+    const mayShow = this.#replicasForget || this.#fallbackNode !== undefined;
     const replaced = mayShow ? 0 : specification.replaced(shown);
     if (replaced !== 0) this.#report('replaced request shown', `${setText(replaced)}; ${where}`);
     if (duplicates !== 0) this.#report('request counted twice', `${setText(duplicates)}; ${where}`);
@@ -560,10 +546,6 @@ class RecordRun {
         'replicas do not stay equal',
         'an exchange between identical replicas changed one of them',
       );
-  }
-
-  #specified(replica: Replica): SpecifiedReplica {
-    return { remembered: replica.remembered, isOld: replica.rules === releasedRules };
   }
 
   /** Returns the writes that a context covers, or `undefined` for an overwrite, which covers whatever the replica holds. */
@@ -612,13 +594,12 @@ class RecordRun {
     this.#trace?.(`VIOLATION: ${kind}: ${detail}`);
   }
 
-  #newReplica(index: number, isOld: boolean): Replica {
+  #newReplica(index: number): Replica {
     const random = this.#random;
     // Up to 15 s of skew, which is more than a hybrid clock adopts from a peer.
     const skewMicros = random.percent(50) ? 0 : random.below(15_000_000);
     const replica: Replica = {
       index,
-      rules: isOld ? releasedRules : this.#rules,
       requests: newMemory(),
       remembered: 0,
       own: {

@@ -33,14 +33,6 @@ export interface SpecifiedWrite {
   readonly writtenAt: number;
 }
 
-/** The state of a writing or merging replica, apart from its record. */
-export interface SpecifiedReplica {
-  /** The writes that the replica has seen since its process started. */
-  readonly remembered: number;
-  /** True for a release 0.1 node, which keeps only the smallest duplicate and remembers no requests. */
-  readonly isOld: boolean;
-}
-
 export class RecordSpecification {
   readonly writes: SpecifiedWrite[] = [];
   acknowledged = 0;
@@ -51,26 +43,26 @@ export class RecordSpecification {
     this.#policy = policy;
   }
 
-  write(local: SetState, write: SpecifiedWrite, { remembered, isOld }: SpecifiedReplica): SetState {
+  /** `remembered` has the writes that the replica has seen since its process started. */
+  write(local: SetState, write: SpecifiedWrite, remembered: number): SetState {
     let superseded = write.past;
-    for (const held of isOld ? [] : members(local.held)) {
+    for (const held of members(local.held)) {
       if (this.#duplicatesOf(held, local.held | remembered) & write.named) superseded |= 1 << held;
     }
     const bit = 1 << this.writes.length;
     this.writes.push(write);
     this.#retriesOf[write.request] = (this.#retriesOf[write.request] ?? 0) | bit;
     const held = (local.held & ~superseded) | bit;
-    return { seen: local.seen | write.past | bit, held: this.#settled(held, isOld) };
+    return { seen: local.seen | write.past | bit, held: this.#settled(held) };
   }
 
-  /** `at` is the merging replica. Without it, the merge remembers no requests and keeps all versions. */
-  merge(a: SetState, b: SetState, at?: SpecifiedReplica): SetState {
-    const isOld = at?.isOld === true;
+  /** Without `remembered`, the merge knows no requests and keeps all versions. */
+  merge(a: SetState, b: SetState, remembered?: number): SetState {
     const seen = a.seen | b.seen;
-    if (this.#policy === 'last-write-wins') return { seen, held: this.#settled(a.held | b.held, isOld) };
+    if (this.#policy === 'last-write-wins') return { seen, held: this.#settled(a.held | b.held) };
     const held = (a.held & b.held) | (a.held & ~b.seen) | (b.held & ~a.seen);
-    if (at === undefined || isOld) return { seen, held: this.#settled(held, isOld) };
-    return { seen, held: this.#withoutReplaced(held, a, b, at.remembered) };
+    if (remembered === undefined) return { seen, held };
+    return { seen, held: this.#withoutReplaced(held, a, b, remembered) };
   }
 
   #withoutReplaced(held: number, a: SetState, b: SetState, remembered: number): number {
@@ -171,24 +163,9 @@ export class RecordSpecification {
     return whole;
   }
 
-  /** Applies the conflict policy. With siblings, all writes stay, except that an old node keeps only the smallest duplicate. */
-  #settled(held: number, isOld: boolean): number {
-    if (this.#policy === 'last-write-wins') return this.#extreme(held, compareByTime);
-    if (!isOld) return held;
-    let settled = held;
-    for (const retries of this.#retriesOf) {
-      let rest = held & (retries ?? 0);
-      while (rest & (rest - 1)) {
-        const { sight } = this.writes[31 - Math.clz32(rest)] as SpecifiedWrite;
-        let same = 0;
-        for (let i = 0; i < this.writes.length; i++) {
-          if (rest & (1 << i) && (this.writes[i] as SpecifiedWrite).sight === sight) same |= 1 << i;
-        }
-        settled = (settled & ~same) | this.#extreme(same, (a, b) => -compareByOrder(a, b));
-        rest &= ~same;
-      }
-    }
-    return settled;
+  /** Applies the conflict policy. With siblings, all writes stay. */
+  #settled(held: number): number {
+    return this.#policy === 'last-write-wins' ? this.#extreme(held, compareByTime) : held;
   }
 
   #extreme(set: number, compare: (a: SpecifiedWrite, b: SpecifiedWrite) => number): number {

@@ -1,7 +1,7 @@
 /** Checks that dropping removed counters from a map never changes a count. */
 
 import { crc32 } from 'node:zlib';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { decideUpdate } from '../../src/core/causality/coordinated-update.ts';
 import { mergeRecords, type VersionedRecord } from '../../src/core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../../src/core/causality/record-codec.ts';
@@ -10,7 +10,6 @@ import { replicaId } from '../../src/core/identity.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 
 const membersMax = 2;
-let hasOlderMember = false;
 const histories = Number(process.env['KINDRED_HISTORIES'] ?? 100);
 
 const add = (name: string, change: bigint): Change => ({ path: [Buffer.from(name)], type: 'count', change });
@@ -30,7 +29,6 @@ function updated(local: VersionedRecord | undefined, replica: number, ...changes
         tick: (after) => after + 1,
         membersMax,
         peers: 'quorum',
-        hasOlderMember: () => hasOlderMember,
       },
     );
     if (decision.kind !== 'write') throw new Error(`the update was not applied: ${JSON.stringify(decision)}`);
@@ -61,15 +59,6 @@ test('removed counters neither count toward the limit nor pile up', () => {
   for (let name = 0; name < 50; name++) record = updated(record, 1, add(`${name}`, 1n), remove(`${name}`));
   expect(counts(record)).toEqual({ kept: 1n });
   expect(record.state?.fields.length).toBeLessThanOrEqual(1 + 2 * membersMax);
-});
-
-test('no counter is dropped during a rolling upgrade', () => {
-  hasOlderMember = true;
-  onTestFinished(() => {
-    hasOlderMember = false;
-  });
-  // Besides the five counters, the state has the marker of a lifetime that the removal of its last field has ended.
-  expect(churned(updated(undefined, 1, add('a', 1n), remove('a')), 1).state?.fields).toHaveLength(6);
 });
 
 test('a stale replica does not bring dropped counters back', () => {

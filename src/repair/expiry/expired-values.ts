@@ -24,7 +24,7 @@ import type { TombstonePolicy } from '../tombstones/tombstone-policy.ts';
 
 export interface ExpiredValuesDependencies
   extends Pick<NodeContext, 'self' | 'env' | 'clusterTime' | 'layout' | 'store'> {
-  readonly replica: Pick<Replica, 'pending'>;
+  readonly replica: Pick<Replica, 'pending' | 'store'>;
   readonly records: Pick<PlacedRecords, 'place'>;
   readonly peers: Pick<Peers, 'isUp'>;
   readonly tombstones: Pick<TombstonePolicy, 'hasLivedOut' | 'ageMs'>;
@@ -72,7 +72,10 @@ export class ExpiredValues {
       if (held.kind !== 'found' || !equalBytes(held.bytes, bytes)) return false;
     }
     if (layout.serving !== mapVersion) return false;
-    await replica.pending.write(place, held, encodeRecord(reclaimed, crc32), { sync: false, unread: true });
+    await replica.store(place, held, reclaimed, encodeRecord(reclaimed, crc32), {
+      sync: false,
+      unread: true,
+    });
     return true;
   }
 

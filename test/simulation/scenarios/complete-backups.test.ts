@@ -9,11 +9,9 @@ import {
   clusterFacts,
 } from '../../../src/backup/cluster-facts.ts';
 import type { Node } from '../../../src/toolkit/client/client.ts';
-import { releaseCommits } from '../../../tools/releases.ts';
 import { exportedValues } from '../../support/exported-values.ts';
 import { bank, key, put } from '../../support/transaction-parts.ts';
 import { backupEndpoints, simulatedFailure } from '../world/backup-endpoints.ts';
-import { releasedProgram } from '../world/node-program.ts';
 import { at, collect, increment, keyOf, names, ttl } from './harness/requests.ts';
 import { localBucket, noAntiEntropy } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
@@ -88,16 +86,6 @@ test('a node that has missed a map fetches it for a backup', { tags: 'slow' }, a
   await cluster.advance(100);
   fetches.release();
   expect(await listing).toEqual(['carts', 'default', 'orders']);
-});
-
-test('a node of release 0.5.0 that is cut off does not decide the buckets', {
-  tags: 'slow',
-}, async () => {
-  const cluster = await SimulatedCluster.start({ program: await releasedProgram(releaseCommits['0.5.0']) });
-  await cluster.node('n2').admin.createBucket({ name: 'carts' });
-  await cluster.cut('n1');
-  await cluster.node('n2').admin.createBucket({ name: 'orders' });
-  expect(await bucketsOf(endpoints(cluster, 'n1', 'n2'))).toEqual(['carts', 'default', 'orders']);
 });
 
 test('with --local, a majority of the region confirms the buckets and the time', {

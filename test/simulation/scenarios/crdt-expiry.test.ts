@@ -4,8 +4,6 @@
 
 import { expect, test } from 'vitest';
 import { ErrorReason, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
-import { releaseCommits } from '../../../tools/releases.ts';
-import { releasedProgram, thisRelease } from '../world/node-program.ts';
 import { at, increment, keyOf, type Level, names, ttl } from './harness/requests.ts';
 import { localBucket } from './harness/settings.ts';
 import { type ClusterOptions, SimulatedCluster } from './harness/simulated-cluster.ts';
@@ -179,20 +177,6 @@ test('a late deletion does not change the TTL of a counter that was created sinc
   await cluster.heal();
   await cluster.advance(100_000);
   expect(await cluster.get('n1', 'k', at('all'))).toEqual(['1']);
-});
-
-test.for(['0.4.0', '0.5.0'] as const)('a replica of release %s takes part in a reset', async (release) => {
-  await startWithCounter({ program: await releasedProgram(releaseCommits[release]) });
-  cluster.program = thisRelease;
-  await cluster.restart('n1');
-  await cluster.advance(40_000);
-  await resetUnderTraffic();
-  expect([await add('n2'), await add('n1')]).toEqual(['2', '3']);
-  await cluster.inSync('k');
-  await cluster.advance(55_000);
-  const { versions } = await cluster.node('n3').keyValue.get({ key });
-  expect(versions).toMatchObject([{ body: { value: { count: '3' } } }]);
-  expect(versions[0]?.body?.value).toHaveProperty('fields', {});
 });
 
 test('a map of counters starts empty in every time window, and its record stops growing', async () => {

@@ -10,7 +10,7 @@ import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
 const key = keyOf('k');
 
-test('the first update enables the CRDT storage format, and concurrent increments through all nodes add up', async () => {
+test('concurrent increments through all nodes add up', async () => {
   const cluster = await SimulatedCluster.start();
   const update = { key, changes: increment(), ...at('one') };
   await Promise.all(cluster.nodes.flatMap(({ keyValue }) => names(20).map(() => keyValue.update(update))));
@@ -25,10 +25,6 @@ test('the first update enables the CRDT storage format, and concurrent increment
 test('applies a retry through another node once, and a removal covers the state of a quorum', async () => {
   const cluster = await SimulatedCluster.start();
   const [n1, n2, n3] = [cluster.node('n1'), cluster.node('n2'), cluster.node('n3')];
-  // Changing permissions publishes a cluster map that enables a storage format newer than the CRDT format.
-  const identity = { name: 'ops', roles: ['admin'] };
-  await n1.access.changeAccess({ changes: [{ change: { $case: 'identity', value: identity } }] });
-
   const requestId = Buffer.alloc(16, 7);
   const changes = increment('x');
   await n1.keyValue.update({ key, changes, options: { requestId } });

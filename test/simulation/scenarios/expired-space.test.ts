@@ -1,24 +1,14 @@
 /** Expired values shrink to tombstones within seconds, and live values never do. */
 
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { shardsFormat } from '../../../src/core/format-numbers.ts';
 import { ExpiryStore } from '../../../src/storage/stores/expiry-store.ts';
-import { thisRelease } from '../world/node-program.ts';
 import { OpenWatch, rangeOf } from './harness/open-watch.ts';
-import { releaseWith } from './harness/releases.ts';
 import { at, collect, keyOf, ttl } from './harness/requests.ts';
 import { localBucket, noAntiEntropy } from './harness/settings.ts';
-import { type ClusterOptions, SimulatedCluster } from './harness/simulated-cluster.ts';
+import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
 const page = 'x'.repeat(1_000);
 const expiryPrefix = 0x0a;
-
-/** Waits until the new cluster has agreed on its storage format. */
-async function start(options?: ClusterOptions): Promise<SimulatedCluster> {
-  const cluster = await SimulatedCluster.start(options);
-  await cluster.until(() => cluster.nodes.every(({ server }) => server.parts.version.has('touches')));
-  return cluster;
-}
 
 /** Returns the nodes whose disks have the key's value. */
 function holdersOfValue({ nodes }: SimulatedCluster, key = 'k'): string[] {
@@ -29,7 +19,7 @@ describe.for(['siblings', 'last-write-wins'])('in a %s bucket', (policy) => {
   const buckets = [{ name: 'default', conflict_policy: policy }];
 
   test('values and their hints shrink while a member is down, and its older value stays replaced', async () => {
-    const cluster = await start({ buckets });
+    const cluster = await SimulatedCluster.start({ buckets });
     await cluster.put('n1', 'k', 'old', at('all'));
     await cluster.kill('n3');
     await cluster.put('n1', 'k', page, ttl(5));
@@ -48,7 +38,7 @@ describe.for(['siblings', 'last-write-wins'])('in a %s bucket', (policy) => {
   });
 
   test('a touch that only one replica has restores the value on the others', async () => {
-    const cluster = await start({ buckets, settings: noAntiEntropy });
+    const cluster = await SimulatedCluster.start({ buckets, settings: noAntiEntropy });
     await cluster.put('n1', 'k', page, { ...ttl(5), ...at('all') });
     const held = cluster.hold(({ call }) => call.$case === 'merge');
     await cluster.node('n1').keyValue.touch({ key: keyOf('k'), ...ttl(600), ...at('one') });
@@ -61,7 +51,7 @@ describe.for(['siblings', 'last-write-wins'])('in a %s bucket', (policy) => {
   });
 
   test('a retry, an import and a backup recognize a write whose value is gone', async () => {
-    const cluster = await start({ nodes: 1, buckets });
+    const cluster = await SimulatedCluster.start({ nodes: 1, buckets });
     const { exports } = cluster.node('n1');
     const request = { ...ttl(2), options: { requestId: new Uint8Array(16).fill(7) } };
     await cluster.put('n1', 'k', page, request);
@@ -80,7 +70,7 @@ describe.for(['siblings', 'last-write-wins'])('in a %s bucket', (policy) => {
 
 test('a touch in a region that is cut off outlasts the tombstones of the other region', async () => {
   const regions = { eu: 2, us: 2 };
-  const cluster = await start({ regions, buckets: [localBucket('default', regions)] });
+  const cluster = await SimulatedCluster.start({ regions, buckets: [localBucket('default', regions)] });
   await cluster.put('eu1', 'k', page, { ...ttl(10), ...at('all') });
   cluster.separate(['eu'], ['us']);
   await cluster.node('us1').keyValue.touch({ key: keyOf('k'), ...ttl(600) });
@@ -94,7 +84,7 @@ test('a touch in a region that is cut off outlasts the tombstones of the other r
 test.for([1, 3])(
   'a node that restarts with a wrong clock destroys nothing in a cluster of %i',
   async (nodes) => {
-    const cluster = await start({ nodes });
+    const cluster = await SimulatedCluster.start({ nodes });
     await cluster.put('n1', 'k', page, { ...ttl(60), ...at('all') });
     cluster.node('n1').process.clock.jump(600e6);
     await cluster.restart('n1');
@@ -104,7 +94,7 @@ test.for([1, 3])(
 );
 
 test('a node whose clock is ahead keeps a value that looked expired when the node wrote it', async () => {
-  const cluster = await start();
+  const cluster = await SimulatedCluster.start();
   const { clock } = cluster.node('n1').process;
   const seconds = Math.floor(clock.wallMicros() / 1e6) + 120;
   clock.jump(115e6);
@@ -117,7 +107,7 @@ test('a node whose clock is ahead keeps a value that looked expired when the nod
 });
 
 test('a value that expired while the node was down shrinks after the restart', async () => {
-  const cluster = await start({ nodes: 1 });
+  const cluster = await SimulatedCluster.start({ nodes: 1 });
   await cluster.put('n1', 'k', page, ttl(5));
   await cluster.kill('n1');
   await cluster.advance(60_000);
@@ -127,7 +117,7 @@ test('a value that expired while the node was down shrinks after the restart', a
 });
 
 test('an expired set shrinks, but not on the word of a replica that missed its touch', async () => {
-  const cluster = await start({ settings: noAntiEntropy });
+  const cluster = await SimulatedCluster.start({ settings: noAntiEntropy });
   const { keyValue } = cluster.node('n1');
   const changes = [{ change: { $case: 'set' as const, value: { add: [Buffer.from(page)] } } }];
   for (const key of ['k', 'touched'])
@@ -140,7 +130,7 @@ test('an expired set shrinks, but not on the word of a replica that missed its t
 });
 
 test('a watch reports an expiry once if it asked for that, and otherwise not at all', async () => {
-  const cluster = await start();
+  const cluster = await SimulatedCluster.start();
   await cluster.put('n1', 'k', page, { ...ttl(5), ...at('all') });
   const watches: OpenWatch[] = [];
   for (const reportExpiry of [false, true])
@@ -157,19 +147,8 @@ test('a watch reports an expiry once if it asked for that, and otherwise not at 
   expect(watches.map(({ messages }) => messages.flatMap(({ changes }) => changes).length)).toEqual([2, 3]);
 });
 
-test('values stay whole until the last member is upgraded', async () => {
-  const cluster = await SimulatedCluster.start({ program: releaseWith(shardsFormat) });
-  cluster.program = thisRelease;
-  await cluster.restart('n1', 'n2');
-  await cluster.put('n1', 'k', page, ttl(1));
-  await cluster.advance(12_000);
-  expect(holdersOfValue(cluster)).toEqual(cluster.ids);
-  await cluster.restart('n3');
-  await cluster.until(() => holdersOfValue(cluster).length === 0);
-});
-
 test('the index has one entry for each expiring key, and is not read while nothing is due', async () => {
-  const cluster = await start({ nodes: 1 });
+  const cluster = await SimulatedCluster.start({ nodes: 1 });
   for (const seconds of [600, 700, 800]) await cluster.put('n1', 'k', page, ttl(seconds));
   await cluster.put('n1', 'deleted', page, ttl(600));
   await cluster.delete('n1', 'deleted');

@@ -1,8 +1,6 @@
 /** What restores and races do to values with a TTL, including the limits that the guarantees state. */
 
 import { expect, test } from 'vitest';
-import { releaseCommits } from '../../../tools/releases.ts';
-import { releasedProgram, thisRelease } from '../world/node-program.ts';
 import { keyOf, textOf, ttl } from './harness/requests.ts';
 import { count, members, start } from './harness/rewound-bucket.ts';
 
@@ -47,15 +45,6 @@ test('the additions and removals that only the reclaimed set had are lost', asyn
   const store = await start('siblings');
   await copyTwice(store, () => store.update('copy', [members('set', ['d'], ['a'])]));
   expect(await initialsOfCopy(store)).toBe('abcx');
-});
-
-test('a replica of release 0.7.0 still takes reclaiming for a removal, but the replicas converge', async () => {
-  const store = await start('siblings', { program: await releasedProgram(releaseCommits['0.7.0']) });
-  store.cluster.program = thisRelease;
-  await store.cluster.restart('n1', 'n2');
-  await copyTwice(store);
-  await store.cluster.inSync('b:copy');
-  expect(await initialsOfCopy(store)).toBe('c');
 });
 
 test('an expired count returns with a backup that has a touch', async () => {

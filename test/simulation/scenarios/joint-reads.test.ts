@@ -4,9 +4,7 @@
 
 import { expect, test } from 'vitest';
 import { AskOwner_Step } from '../../../src/gen/kindred/peer/v1/peer.ts';
-import { releaseCommits } from '../../../tools/releases.ts';
 import { bank, key, put } from '../../support/transaction-parts.ts';
-import { releasedProgram, thisRelease } from '../world/node-program.ts';
 import type { PeerCall } from './harness/peer-traffic.ts';
 import { names, textOf, ttl, valuesOf } from './harness/requests.ts';
 import { noAntiEntropy } from './harness/settings.ts';
@@ -180,15 +178,4 @@ test('a read takes one round trip between regions', async () => {
   const startedMs = cluster.nowMs;
   expect(await read('eu1')).toEqual(['a', 'b']);
   expect(Math.round((cluster.nowMs - startedMs) / 100)).toBe(1);
-});
-
-test('a peer that runs 0.5.0 vouches only for the first key', async () => {
-  await start({ program: await releasedProgram(releaseCommits['0.5.0']), settings: noAntiEntropy });
-  cluster.program = thisRelease;
-  await cluster.restart('n1');
-  const [, b] = (await ledBy('n2')) as [string, string];
-  cluster.hold((call) => call.to === 'n1' && isStore(call, b));
-  await cluster.put('n2', `bank:${b}`, 'new');
-  const calls = await callsOf(async () => expect(await read('n1', ['a', b])).toEqual(['a', 'new']));
-  expect(calls.filter(isJoint)).toHaveLength(1);
 });

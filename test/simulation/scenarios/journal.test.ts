@@ -3,7 +3,6 @@
 import { expect, test, vi } from 'vitest';
 import { roundOf } from '../../../src/core/cluster-map/stamp.ts';
 import { isAwaitingVote } from '../../../src/core/cluster-map/voting-stores.ts';
-import { touchesFormat } from '../../../src/core/format-numbers.ts';
 import { nodeId } from '../../../src/core/identity.ts';
 import type { JournalWrite } from '../../../src/core/linearizable/journal-entry.ts';
 import { AskOwner_Step } from '../../../src/gen/kindred/peer/v1/peer.ts';
@@ -23,10 +22,8 @@ import {
   withId,
 } from '../../support/transaction-parts.ts';
 import { clusterId } from '../world/node-config.ts';
-import { thisRelease } from '../world/node-program.ts';
 import { keyPrefix } from '../world/simulated-disk.ts';
 import { OpenWatch, rangeOf } from './harness/open-watch.ts';
-import { releaseWith } from './harness/releases.ts';
 import { collect, names, textOf, ttl, valuesOf } from './harness/requests.ts';
 import { start as startRewound } from './harness/rewound-bucket.ts';
 import { shortGrace } from './harness/settings.ts';
@@ -459,19 +456,6 @@ test('rejects a reused ID', slow, async () => {
     await keyValue.transact({ ...both, ...chosen });
     await expect(keyValue.transact({ mutations: [add('c', 1)], ...chosen })).rejects.toThrow('already used');
   }
-  expect(journaledBy(leader)).toBe(1);
-});
-
-test('the journal is unused until every member supports its storage format', slow, async () => {
-  await start({ program: releaseWith(touchesFormat - 1) });
-  cluster.program = thisRelease;
-  for (const [at, { id }] of [leader, second, third].entries()) {
-    await leader.keyValue.transact({ ...both, ...withGeneratedId(10 + at) });
-    expect(journaledBy(leader)).toBe(0);
-    await cluster.restart(id);
-    await cluster.advance(10_000);
-  }
-  await leader.keyValue.transact(first);
   expect(journaledBy(leader)).toBe(1);
 });
 

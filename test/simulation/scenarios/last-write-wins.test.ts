@@ -1,6 +1,6 @@
 /** Of two writes that don't overlap, the later one wins, even if its coordinator has missed the earlier one and a clock is wrong. */
 
-import { describe, expect, test, vi } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { Origin } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
 import type { PeerCall } from './harness/peer-traffic.ts';
@@ -73,15 +73,11 @@ test('an ordinary put takes one round trip, also after a restart', async () => {
     expect(await callsDuring(cluster, via, () => cluster.put(via, key, via))).toBe(2);
 });
 
-test('while the hybrid clock is ahead, a put reads first only if a member runs an earlier release', async () => {
+test('a put does not read first while the hybrid clock is ahead', async () => {
   const cluster = await start();
-  const { clock, version } = cluster.node('n1').server.parts;
+  const { clock } = cluster.node('n1').server.parts;
   clock.observe(clock.now + 5_000_000);
-  const calls = () => callsDuring(cluster, 'n1', () => cluster.put('n1', key, 'v'));
-  expect(await calls()).toBe(2);
-  const has = version.has.bind(version);
-  vi.spyOn(version, 'has').mockImplementation((feature) => feature !== 'outrankedReports' && has(feature));
-  expect(await calls()).toBe(3);
+  expect(await callsDuring(cluster, 'n1', () => cluster.put('n1', key, 'v'))).toBe(2);
 });
 
 test.for([

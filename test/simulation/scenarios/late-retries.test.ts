@@ -8,7 +8,7 @@ import { expect, test } from 'vitest';
 import { requestsMax } from '../../../src/core/linearizable/applied-requests.ts';
 import { retryWindowMs } from '../../../src/core/linearizable/request-history.ts';
 import { ErrorReason, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
-import { releaseCommits } from '../../../tools/releases.ts';
+import { previousRelease, releaseCommits } from '../../../tools/releases.ts';
 import { clusterId } from '../world/node-config.ts';
 import { releasedProgram, thisRelease } from '../world/node-program.ts';
 import { collect, increment, keyOf, names, ttl } from './harness/requests.ts';
@@ -183,13 +183,6 @@ test.for(['an idle', 'a busy'])(
   },
 );
 
-test('prompt retries succeed after all replicas have moved off 0.3.0 nodes', async () => {
-  await start({ program: await releasedProgram(releaseCommits['0.3.0']) });
-  await evict();
-  await replaceAll();
-  await evict();
-});
-
 test('retries keep working after every store has been rebuilt', async () => {
   await start();
   await put('late');
@@ -271,8 +264,8 @@ test('a recreated bucket does not replay the requests of the deleted one', async
   expect(await put('again')).toMatchObject(applied);
 });
 
-test('prompt retries succeed throughout a rolling upgrade from 0.3.0', async () => {
-  await start({ program: await releasedProgram(releaseCommits['0.3.0']) });
+test('prompt retries succeed throughout a rolling upgrade', async () => {
+  await start({ program: await releasedProgram(releaseCommits[previousRelease]) });
   await evict();
   for (const node of nodes.toReversed()) {
     await setDown(node);

@@ -3,10 +3,8 @@
 /** A node doesn't apply a write that its caller has given up on. */
 
 import { expect, test } from 'vitest';
-import { PutRequest } from '../../../src/gen/kindred/v1/kv.ts';
 import { ErrorReason, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
-import { startUpgraded } from './harness/releases.ts';
-import { at, ifAbsent, names, valuesOf } from './harness/requests.ts';
+import { at, ifAbsent, names } from './harness/requests.ts';
 import { locks } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
@@ -97,27 +95,6 @@ test('a write without a start deadline is rejected if it may have timed out duri
   expect(await abandoned).toMatchObject(late);
   await cluster.settled();
   expect(await cluster.get('n1', 'lww:k', at('all'))).toEqual(['later']);
-});
-
-test('a put that waits for a storage format is dropped if its caller cancels', async () => {
-  const cluster = await startUpgraded();
-  const { process, keyValue } = cluster.node('n1');
-  const key = { group: Buffer.from('g'), groupKey: Buffer.from('k') };
-  const body = Buffer.from(PutRequest.encode(PutRequest.fromPartial({ key, value: {} })).finish());
-  cluster.node('n2').disk.hold();
-  const listener = { message: () => {}, ended: () => {} };
-  const call = process.port?.begin(
-    '/kindred.v1.KeyValueService/Put',
-    body,
-    { timeoutMs: 5_000, attempts: 0 },
-    listener,
-  );
-  await cluster.advance(100);
-  call?.cancel();
-  cluster.node('n2').disk.release();
-  await cluster.until(() => cluster.node('n1').server.parts.version.has('groups'));
-  await cluster.advance(100);
-  expect(valuesOf(await keyValue.get({ key }))).toEqual([]);
 });
 
 test("a resend can't push the clock far into the future", async () => {

@@ -1,12 +1,10 @@
 // @module-tag slow
 
-/** One node leads every key, so its failure must cost no more than that of any node did in release 0.6.0, whose leaders are scattered. */
+/** One node leads every key, so its failure must fail no call and delay none for long. */
 
 import { expect, test } from 'vitest';
-import { releaseCommits } from '../../../tools/releases.ts';
 import { bank, key, put, withId } from '../../support/transaction-parts.ts';
 import { clusterId } from '../world/node-config.ts';
-import { type NodeProgram, releasedProgram, thisRelease } from '../world/node-program.ts';
 import { names, ttl } from './harness/requests.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 import type { SimulatedNode } from './harness/simulated-node.ts';
@@ -14,19 +12,19 @@ import type { SimulatedNode } from './harness/simulated-node.ts';
 type Options = { readonly requestId: Uint8Array };
 type Attempt = (via: string, options: Options) => Promise<unknown>;
 
-const faults = {
-  killed: (node: SimulatedNode) => node.kill(),
-  'powered off': (node: SimulatedNode) => node.kill('power'),
-  frozen: (node: SimulatedNode) => node.process.suspend(),
-  'on a slow disk': (node: SimulatedNode) => node.disk.slow(300, { isSteady: true }),
-  'on a hung disk': (node: SimulatedNode) => node.disk.hold(),
-};
+const faults: readonly [name: string, delayMsMax: number, fault: (node: SimulatedNode) => void][] = [
+  ['killed', 100, (node) => node.kill()],
+  ['powered off', 700, (node) => node.kill('power')],
+  ['frozen', 700, (node) => node.process.suspend()],
+  ['on a slow disk', 100, (node) => node.disk.slow(300, { isSteady: true })],
+  ['on a hung disk', 100, (node) => node.disk.hold()],
+];
 
 /** Runs puts, transactions and lease renewals through the healthy nodes. They retry as a client library does. */
-async function damageOf(program: NodeProgram, fault: (node: SimulatedNode) => void) {
+async function damageOf(fault: (node: SimulatedNode) => void) {
   const settings = { cluster: { id: clusterId, partitions: 64 } };
-  const cluster = await SimulatedCluster.start({ program, buckets: [bank], settings });
-  const damage = { failedCalls: 0, failedAttempts: 0, lostLeases: 0, slowestMs: 0 };
+  const cluster = await SimulatedCluster.start({ buckets: [bank], settings });
+  const damage = { failedCalls: 0, lostLeases: 0, slowestMs: 0 };
   let requests = 0;
   const call = async (attempt: Attempt): Promise<void> => {
     const [via, startMs] = [`n${2 + (++requests % 2)}`, cluster.nowMs];
@@ -35,10 +33,7 @@ async function damageOf(program: NodeProgram, fault: (node: SimulatedNode) => vo
     const first = { ...options, startByMicros: clockMicros + 450_000 };
     const again = { ...options, retry: true };
     await attempt(via, first)
-      .catch(() => {
-        damage.failedAttempts++;
-        return attempt(via, again);
-      })
+      .catch(() => attempt(via, again))
       .catch(() => damage.failedCalls++);
     damage.slowestMs = Math.max(damage.slowestMs, cluster.nowMs - startMs);
   };
@@ -68,13 +63,8 @@ async function damageOf(program: NodeProgram, fault: (node: SimulatedNode) => vo
   return damage;
 }
 
-test.for(Object.entries(faults))(
-  'a leader that is %s does no more damage than in 0.6.0',
-  async ([, fault]) => {
-    const earlier = await damageOf(await releasedProgram(releaseCommits['0.6.0']), fault);
-    const own = await damageOf(thisRelease, fault);
-    expect(own).toMatchObject({ failedCalls: 0, lostLeases: 0 });
-    // A node looks for stalled peers only every 100 ms.
-    expect(own.slowestMs).toBeLessThanOrEqual(earlier.slowestMs + 100);
-  },
-);
+test.for(faults)('a leader that is %s delays no call by more than %i ms', async ([, delayMsMax, fault]) => {
+  const damage = await damageOf(fault);
+  expect(damage).toMatchObject({ failedCalls: 0, lostLeases: 0 });
+  expect(damage.slowestMs).toBeLessThanOrEqual(delayMsMax);
+});

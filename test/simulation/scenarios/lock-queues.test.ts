@@ -5,8 +5,6 @@
 import { expect, test } from 'vitest';
 import type { PutResponse } from '../../../src/gen/kindred/v1/kv.ts';
 import { silentMsMax } from '../../../src/key-value/core/lock-queue.ts';
-import { releaseCommits } from '../../../tools/releases.ts';
-import { releasedProgram, thisRelease } from '../world/node-program.ts';
 import { collect, keyOf, names, ttl } from './harness/requests.ts';
 import { locks, noAntiEntropy } from './harness/settings.ts';
 import { type ClusterOptions, SimulatedCluster } from './harness/simulated-cluster.ts';
@@ -218,15 +216,4 @@ test('a waiter ID must have 1 to 64 characters', async () => {
   expect(await tryLock(leader, 'x'.repeat(64))).toBe(false);
   await expect(tryLock(leader, 'x'.repeat(65))).rejects.toThrow('waiter_id');
   for (const id of ['', 'x'.repeat(65)]) await expect(collect(wait(leader, id))).rejects.toThrow('waiter_id');
-});
-
-test('waiters poll slowly while the leader runs release 0.6.0', { tags: 'slow' }, async () => {
-  await start({ program: await releasedProgram(releaseCommits['0.6.0']) });
-  cluster.program = thisRelease;
-  await cluster.restart(others[0]);
-  const turns = await line(['a'], others);
-  await cluster.advance(10_000);
-  expect(puts).toBeGreaterThan(10);
-  expect(puts).toBeLessThan(60);
-  expect(await drainMs(turns)).toBeLessThan(1_000);
 });

@@ -19,8 +19,6 @@ const reused = /request.id/i;
 
 async function start() {
   const cluster = await SimulatedCluster.start({ buckets, settings });
-  // A new cluster adopts the storage format of touches through gossip.
-  await cluster.advance(5_000);
   const touch = (via: string, name: string, seconds: number, more = {}) =>
     cluster.node(via).keyValue.touch({ key: keyOf(name), ...ttl(seconds), ...more });
   /** Keeps the writes of n1 from reaching n3. */

@@ -1,8 +1,7 @@
 /** The options `keeps_later` and `never` of a put, also beside a release that ignores them. */
 
 import { expect, test } from 'vitest';
-import { ErrorReason } from '../../../src/gen/kindred/v1/types.ts';
-import { releaseCommits } from '../../../tools/releases.ts';
+import { previousRelease, releaseCommits } from '../../../tools/releases.ts';
 import { withId } from '../../support/transaction-parts.ts';
 import { releasedProgram, thisRelease } from '../world/node-program.ts';
 import { at, keyOf, ttl } from './harness/requests.ts';
@@ -88,39 +87,10 @@ test.for(['short:k', 'leases:k'])(
   },
 );
 
-test('the options are rejected while a member would ignore them', { tags: 'slow' }, async () => {
-  const cluster = await SimulatedCluster.start({
-    buckets,
-    program: await releasedProgram(releaseCommits['0.4.0']),
-  });
-  cluster.program = thisRelease;
-  await cluster.restart('n1');
-  const transaction = {
-    mutations: [{ op: { $case: 'put', value: { key: keyOf('leases:t'), value: {}, ...never } } } as const],
-  };
-  const writes = [
-    async () => cluster.put('n1', 'latest:k', 'v', await keepingLater(cluster, 'latest:k')),
-    () => cluster.put('n1', 'short:k', 'v', never),
-    () => cluster.put('n1', 'leases:k', 'v', never),
-    () => cluster.node('n1').keyValue.transact(transaction),
-  ];
-  for (const write of writes)
-    await expect(write()).rejects.toMatchObject({
-      message: expect.stringContaining('requires release 0.5.0'),
-      detail: { reason: ErrorReason.ERROR_REASON_NOT_READY },
-    });
-  // In this bucket, it makes no difference whether a node ignores the options.
-  await cluster.put('n1', 'k', 'v', { ...never, ...(await keepingLater(cluster, 'k')) });
-
-  await cluster.restart('n2');
-  await cluster.restart('n3');
-  for (const write of writes) await cluster.eventually<unknown>(write);
-});
-
 test('a transaction with a TTL counts once, whichever release gets its retry', { tags: 'slow' }, async () => {
   const cluster = await SimulatedCluster.start({
     buckets,
-    program: await releasedProgram(releaseCommits['0.5.0']),
+    program: await releasedProgram(releaseCommits[previousRelease]),
   });
   cluster.program = thisRelease;
   await cluster.restart('n1', 'n2');

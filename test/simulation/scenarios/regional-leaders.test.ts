@@ -140,7 +140,6 @@ test('a region restarts and serves local requests while it is cut off', async ()
   await cluster.powerOff('eu');
   for (const node of cluster.select('eu')) node.start();
   await cluster.advance(3_000);
-  // This is the cluster's first CRDT, so it would fail if its storage format had to be negotiated with the other regions.
   const update = cluster.node('eu1').keyValue.update({ key: keyOf('k'), changes: increment() });
   expect(await timed(update)).toMatchObject({ trips: 0 });
 });

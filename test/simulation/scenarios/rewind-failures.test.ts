@@ -14,10 +14,10 @@ import {
 } from './harness/rewound-bucket.ts';
 
 test.for(policies)(
-  '%s, older nodes: a rewind that is killed after any write finishes when it is rerun',
+  '%s, in steps: a rewind that is killed after any write finishes when it is rerun',
   slow,
   async (policy) => {
-    const store = await start(policy, { isOlder: true });
+    const store = await start(policy, { isStepwise: true });
     await fill(store, policy);
     const good = await store.contents();
     for (const name of Object.keys(good)) {
@@ -69,8 +69,8 @@ test.for(policies)('%s: a retried rewind is applied once', slow, async (policy) 
   expect(await store.contents()).toEqual(good);
 });
 
-test('on older nodes, a rewind stops after the first key that it has deleted and cannot write back', async () => {
-  const store = await start('siblings', { isOlder: true });
+test('in steps, a rewind stops after the first key that it has deleted and cannot write back', async () => {
+  const store = await start('siblings', { isStepwise: true });
   const counters = names(5);
   for (const name of counters) await store.update(name, [count(5)]);
   await store.backUp();
@@ -82,8 +82,8 @@ test('on older nodes, a rewind stops after the first key that it has deleted and
   expect(Object.keys(await store.contents())).toHaveLength(4);
 });
 
-test('on older nodes, a caller that may delete but not write keeps the live counter', async () => {
-  const store = await start('siblings', { isOlder: true, mayOnlyDelete: true });
+test('in steps, a caller that may delete but not write keeps the live counter', async () => {
+  const store = await start('siblings', { isStepwise: true, mayOnlyDelete: true });
   await store.update('counter', [count(5)]);
   await store.backUp();
   await store.update('counter', [count(1)]);

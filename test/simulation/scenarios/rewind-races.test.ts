@@ -7,8 +7,8 @@ import { increment, names, textOf } from './harness/requests.ts';
 import {
   assign,
   type BeforeWrite,
+  bothWays,
   count,
-  onBothReleases,
   only,
   policies,
   slow,
@@ -16,28 +16,24 @@ import {
 } from './harness/rewound-bucket.ts';
 import { shortGrace } from './harness/settings.ts';
 
-test.for(onBothReleases)(
-  '%s, %s: a put that races with a rewind survives',
-  slow,
-  async ([policy, release]) => {
-    const isOlder = release === 'older nodes';
-    const store = await start(policy, { isOlder });
-    const cases = ['overwritten', 'deleted', 'new', ...(isOlder ? ['now-crdt'] : [])];
-    for (const name of ['overwritten', 'deleted', 'now-crdt']) await store.put(name, 'good');
-    await store.backUp();
-    for (const name of ['deleted', 'now-crdt']) await store.remove(name);
-    for (const name of ['overwritten', 'new']) await store.put(name, 'bad');
-    await store.update('now-crdt', increment());
-    for (const name of cases) {
-      // A CRDT accepts no put until the rewind has deleted it.
-      const race: BeforeWrite = (number) =>
-        number === (name === 'now-crdt' ? 1 : 0) ? store.put(name, 'racing') : undefined;
-      expect(await store.rewind({ ...only(name), deleteNew: true }, race), name).toEqual({ raced: 1 });
-      const hasSibling = policy === 'siblings' && name !== 'new';
-      expect(await store.get(name), name).toEqual(hasSibling ? ['good', 'racing'] : ['racing']);
-    }
-  },
-);
+test.for(bothWays)('%s, %s: a put that races with a rewind survives', slow, async ([policy, way]) => {
+  const isStepwise = way === 'in steps';
+  const store = await start(policy, { isStepwise });
+  const cases = ['overwritten', 'deleted', 'new', ...(isStepwise ? ['now-crdt'] : [])];
+  for (const name of ['overwritten', 'deleted', 'now-crdt']) await store.put(name, 'good');
+  await store.backUp();
+  for (const name of ['deleted', 'now-crdt']) await store.remove(name);
+  for (const name of ['overwritten', 'new']) await store.put(name, 'bad');
+  await store.update('now-crdt', increment());
+  for (const name of cases) {
+    // A CRDT accepts no put until the rewind has deleted it.
+    const race: BeforeWrite = (number) =>
+      number === (name === 'now-crdt' ? 1 : 0) ? store.put(name, 'racing') : undefined;
+    expect(await store.rewind({ ...only(name), deleteNew: true }, race), name).toEqual({ raced: 1 });
+    const hasSibling = policy === 'siblings' && name !== 'new';
+    expect(await store.get(name), name).toEqual(hasSibling ? ['good', 'racing'] : ['racing']);
+  }
+});
 
 test.for(policies)('%s: changes that race with the rewind of a map survive', async (policy) => {
   const store = await start(policy);
@@ -60,10 +56,10 @@ test.for(policies)('%s: changes that race with the rewind of a map survive', asy
 });
 
 test.for(policies)(
-  '%s, older nodes: an increment that races with the rewind of a counter is counted',
+  '%s, in steps: an increment that races with the rewind of a counter is counted',
   slow,
   async (policy) => {
-    const store = await start(policy, { isOlder: true });
+    const store = await start(policy, { isStepwise: true });
     for (const name of ['0', '1']) await store.update(name, [count(5)]);
     await store.backUp();
     for (const step of [0, 1]) {
@@ -84,10 +80,10 @@ test.for([
   ['siblings', 0],
   ['linearizable', 1],
 ] as const)(
-  '%s, older nodes: a register keeps an assignment that races with write %i',
+  '%s, in steps: a register keeps an assignment that races with write %i',
   slow,
   async ([policy, step]) => {
-    const store = await start(policy, { isOlder: true });
+    const store = await start(policy, { isStepwise: true });
     await store.update('map', [assign('ann', 'name'), count(5, 'visits')]);
     await store.backUp();
     await store.update('map', [assign('bad', 'name'), count(100, 'visits')]);

@@ -1,27 +1,16 @@
-/** A rewind puts back keys of every kind, on this release and on older nodes, and a later restore changes nothing. */
+/** A rewind puts back keys of every kind, in one write or in steps, and a later restore changes nothing. */
 
 import { expect, test } from 'vitest';
-import { releaseCommits } from '../../../tools/releases.ts';
-import { releasedProgram, thisRelease } from '../world/node-program.ts';
 import { names, ttl } from './harness/requests.ts';
-import {
-  count,
-  damage,
-  fill,
-  members,
-  onBothReleases,
-  policies,
-  slow,
-  start,
-} from './harness/rewound-bucket.ts';
+import { bothWays, count, damage, fill, members, policies, slow, start } from './harness/rewound-bucket.ts';
 import { shortGrace } from './harness/settings.ts';
 
-test.for(onBothReleases)(
+test.for(bothWays)(
   '%s, %s: a rewind puts every kind of key back, and a second one writes nothing',
   slow,
-  async ([policy, release]) => {
+  async ([policy, way]) => {
     // With five nodes, many writes are forwarded.
-    const store = await start(policy, { nodes: 5, isOlder: release === 'older nodes' });
+    const store = await start(policy, { nodes: 5, isStepwise: way === 'in steps' });
     await fill(store, policy);
     const good = await store.contents();
     await damage(store, policy);
@@ -42,17 +31,6 @@ test.for(onBothReleases)(
     expect(await store.contents()).toEqual(good);
   },
 );
-
-test.for(policies)('%s: a rewind works during an upgrade from release 0.5.0', slow, async (policy) => {
-  const store = await start(policy, { nodes: 5, program: await releasedProgram(releaseCommits['0.5.0']) });
-  await fill(store, policy);
-  const good = await store.contents();
-  await damage(store, policy);
-  store.cluster.program = thisRelease;
-  await store.cluster.restart('n1');
-  await store.rewind({ deleteNew: true });
-  expect(await store.contents()).toEqual(good);
-});
 
 test.for(
   policies.flatMap((policy) =>

@@ -2,12 +2,9 @@
 
 import { type CallOptions, Metadata } from 'nice-grpc';
 import { describe, expect, test } from 'vitest';
-import { shardsFormat, transactionsFormat } from '../../../src/core/format-numbers.ts';
 import { MemberState } from '../../../src/gen/kindred/v1/cluster.ts';
 import { LongRunning_State as State } from '../../../src/gen/kindred/v1/operation.ts';
 import { clusterId } from '../world/node-config.ts';
-import { type NodeProgram, thisRelease } from '../world/node-program.ts';
-import { releaseWith } from './harness/releases.ts';
 import { collect } from './harness/requests.ts';
 import { routedCluster } from './harness/routed-cluster.ts';
 import { localBucket } from './harness/settings.ts';
@@ -15,18 +12,9 @@ import type { SimulatedCluster } from './harness/simulated-cluster.ts';
 
 type Change = Parameters<SimulatedCluster['change']>[1];
 
-async function startNodes(program: NodeProgram): Promise<SimulatedCluster> {
-  const cluster = routedCluster({ program, settings });
-  await cluster.start(...cluster.ids);
-  return cluster;
-}
-
-const releaseWithoutShards = releaseWith(transactionsFormat);
 const settings = { cluster: { id: clusterId, partitions: 32 } };
 const keys = Array.from({ length: 24 }, (_, index) => `key-${index}`);
 const machinesOf = (ids: readonly string[]): string[] => ids.map((id) => id.replace(/-\d+$/, ''));
-const formats = (cluster: SimulatedCluster): Set<number> =>
-  new Set(cluster.running.map(({ server }) => server.parts.store.identity.format));
 
 async function foundMachines(
   shards: number,
@@ -78,7 +66,6 @@ test('reads, writes and map changes continue while any one machine has no power'
   tags: 'slow',
 }, async () => {
   const cluster = await foundMachines(3);
-  expect(Math.min(...formats(cluster))).toBeGreaterThanOrEqual(shardsFormat);
   await cluster
     .node('a-0')
     .admin.createBucket({ name: 'locks', settings: { conflict_policy: 'linearizable' } });
@@ -147,13 +134,11 @@ test('a machine is added, a lost one is replaced, and one is removed, all by the
   ]);
 });
 
-test('a cluster moves to shards one node at a time, and only then uses their storage format', async () => {
-  const cluster = await startNodes(releaseWith(1));
-  cluster.program = thisRelease;
-  await cluster.restart(...cluster.ids);
+test('a cluster moves to shards one node at a time', async () => {
+  const cluster = routedCluster({ settings });
+  await cluster.start(...cluster.ids);
   for (const key of keys) await cluster.put('n1', key, 'first');
   await cluster.node('n1').admin.createBucket({ name: 'other' });
-  expect(formats(cluster)).toEqual(new Set([2]));
   for (const [oldId, newId, via] of [
     ['n1', 'a', 'n3'],
     ['n2', 'b', 'n3'],
@@ -161,20 +146,9 @@ test('a cluster moves to shards one node at a time, and only then uses their sto
   ] as const) {
     await startJoining(cluster, via, newId, 2);
     await changeUnderLoad(cluster, via, { replace: [{ oldId, newId }] });
-    expect(formats(cluster)).toEqual(new Set([shardsFormat]));
   }
   await cluster.restart('b-');
   for (const key of keys) expect(machinesOf(await cluster.replicas(key))).toEqual(['a', 'b', 'c']);
-});
-
-test('no plan with shards is made while a member runs a release without them', async () => {
-  const cluster = await startNodes(releaseWithoutShards);
-  cluster.program = thisRelease;
-  await cluster.restart('n1', 'n2');
-  await startJoining(cluster, 'n1', 'a', 2);
-  await expect(cluster.node('n1').admin.planChange({ add: ['a'] })).rejects.toThrow(
-    /n3 runs .* does not support shards/,
-  );
 });
 
 test('rejects changes that would split a machine or give it two replicas', async () => {

@@ -8,7 +8,7 @@ import { plan } from '../../../deploy/helm/controller/plan.ts';
 import { backupRequest } from '../../../src/backup/cluster-facts.ts';
 import { ExportedRecord } from '../../../src/gen/kindred/v1/export.ts';
 import { GetWriteOutcomeResponse_Outcome as Outcome } from '../../../src/gen/kindred/v1/kv.ts';
-import { releaseCommits } from '../../../tools/releases.ts';
+import { previousRelease, releaseCommits } from '../../../tools/releases.ts';
 import { exportedValues } from '../../support/exported-values.ts';
 import { releasedProgram, thisRelease } from '../world/node-program.ts';
 import { OpenWatch, rangeOf, type WatchRequest } from './harness/open-watch.ts';
@@ -16,6 +16,7 @@ import { at, collect, keyOf, names, textOf, valuesOf } from './harness/requests.
 import { localBucket, locks } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 import type { SimulatedNode } from './harness/simulated-node.ts';
+import { withoutFounding } from './harness/without-founding.ts';
 
 const requestId = new Uint8Array(16).fill(7);
 const coordinators = ['n1', 'n3'];
@@ -190,7 +191,7 @@ test('a member that starts after the founding can be backed up while another has
 test('a cluster with a member that has never started can be backed up after a rolling upgrade', {
   tags: 'slow',
 }, async () => {
-  const cluster = new SimulatedCluster({ program: await releasedProgram(releaseCommits['0.6.0']) });
+  const cluster = new SimulatedCluster({ program: await releasedProgram(releaseCommits[previousRelease]) });
   await cluster.start(...coordinators);
   cluster.program = thisRelease;
   for (const id of coordinators) {
@@ -277,9 +278,8 @@ test('linearizable keys work in a new cluster as soon as any check passes', asyn
   await cluster.put('n1', 'locks:k', 'v');
 });
 
-test('a cluster that has no voters says so, and can still be upgraded', { tags: 'slow' }, async () => {
-  const program = await releasedProgram(releaseCommits['0.7.0']);
-  const cluster = new SimulatedCluster({ buckets: [locks], program });
+test('a cluster that has no voters says so, and can still be restarted', { tags: 'slow' }, async () => {
+  const cluster = new SimulatedCluster({ buckets: [locks], program: withoutFounding });
   for (const node of cluster.select('n1', 'n2')) node.start();
   await cluster.advance(10_000);
   cluster.program = thisRelease;

@@ -36,8 +36,6 @@ async function touchTooSlowly(name: string) {
   const key = keyOf(name);
   const add = async (via: string, seconds: number) =>
     (await cluster.node(via).keyValue.update({ key, changes: increment(), ttl: { seconds } })).value?.count;
-  // The cluster's first update switches the storage format, which can take longer than the TTL.
-  await cluster.node('n1').keyValue.update({ key: keyOf('first'), changes: increment() });
   await add('n1', 1);
   await cluster.inSync(name);
   const held = cluster.hold(({ from, call }) => from === 'n1' && call.$case === 'merge');

@@ -3,19 +3,15 @@
 /** Exports with `whole_transactions`, in the schedules that break simpler protocols. */
 
 import { beforeEach, expect, test } from 'vitest';
-import { transactionsFormat } from '../../../src/core/format-numbers.ts';
 import { recordKeyOf } from '../../../src/core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../../src/core/layout/token.ts';
 import { hash64 } from '../../../src/env/xxhash.ts';
 import { AskOwner_Step, AskWitness_Step } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { KeyStep } from '../../../src/gen/kindred/peer/v1/transaction.ts';
 import type { DeepPartial, ExportProof, ExportRequest } from '../../../src/gen/kindred/v1/export.ts';
-import { releaseCommits } from '../../../tools/releases.ts';
 import { exportedValues } from '../../support/exported-values.ts';
 import { bank, key, put, remove } from '../../support/transaction-parts.ts';
-import { releasedProgram } from '../world/node-program.ts';
 import type { HeldCalls, PeerCall } from './harness/peer-traffic.ts';
-import { startUpgraded } from './harness/releases.ts';
 import { at, collect, names, textOf, ttl } from './harness/requests.ts';
 import { noAntiEntropy } from './harness/settings.ts';
 import { partitions, type SimulatedCluster } from './harness/simulated-cluster.ts';
@@ -39,8 +35,7 @@ let laggard: SimulatedNode;
 let exporter: SimulatedNode;
 
 beforeEach(async () => {
-  // Some tests roll a node back, which a new cluster doesn't allow.
-  cluster = await startUpgraded({ nodes: 4, buckets: [bank], settings: noAntiEntropy }, transactionsFormat);
+  cluster = await SimulatedCluster.start({ nodes: 4, buckets: [bank], settings: noAntiEntropy });
   const placeOf = (name: string) =>
     partitionOf(tokenOf(hash64, recordKeyOf(bank.name, Buffer.from(name))), partitions);
   keys = names(200)
@@ -371,25 +366,4 @@ test("a pause ends after two seconds if its exporter doesn't end it, and single 
   await writeBoth('newer', {}, leader);
   expect(cluster.nowMs - pausedMs).toBeGreaterThan(1_800);
   expect(cluster.nowMs - pausedMs).toBeLessThan(2_100);
-});
-
-test('a node of release 0.4.0 that is down at the mark leaves a backup unproven', async () => {
-  cluster.program = await releasedProgram(releaseCommits['0.4.0']);
-  await cluster.restart(laggard.id);
-  await cluster.advance(1_000);
-  laggard.kill();
-  await cluster.advance(1_000);
-  expect((await backUp()).proof).toMatchObject({ proven: false, reason: expect.stringContaining('0.4.0') });
-});
-
-test('a node of release 0.4.0 leaves a backup complete, but unproven', async () => {
-  cluster.program = await releasedProgram(releaseCommits['0.4.0']);
-  await cluster.restart(leader.id);
-  const reason = `node ${leader.id} runs release 0.4.0 or earlier`;
-  expect(await backUp()).toEqual({
-    ...provenWith('old'),
-    proof: { proven: false, reason, retryable: false },
-  });
-  exporter = leader;
-  expect(await backUp()).toEqual({ ...provenWith('old'), proof: undefined });
 });

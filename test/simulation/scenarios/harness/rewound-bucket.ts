@@ -35,8 +35,8 @@ export type BeforeWrite = (number: number) => Promise<unknown> | undefined;
 
 interface Setup extends ClusterOptions {
   readonly ttlMs?: number;
-  /** Makes the nodes lack the Rewind RPC, as releases before 0.6.0 do. */
-  readonly isOlder?: boolean;
+  /** Denies the Rewind RPC, so that a rewind uses ordinary writes. */
+  readonly isStepwise?: boolean;
   /** Denies a rewind every ordinary write except a delete. */
   readonly mayOnlyDelete?: boolean;
 }
@@ -61,19 +61,18 @@ interface Store {
 }
 
 export const slow = { tags: 'slow' } as const;
-export const onBothReleases: readonly (readonly [Policy, 'this release' | 'older nodes'])[] =
-  policies.flatMap(
-    (policy) =>
-      [
-        [policy, 'this release'],
-        [policy, 'older nodes'],
-      ] as const,
-  );
+export const bothWays: readonly (readonly [Policy, 'in one write' | 'in steps'])[] = policies.flatMap(
+  (policy) =>
+    [
+      [policy, 'in one write'],
+      [policy, 'in steps'],
+    ] as const,
+);
 
 /** Starts a cluster with the bucket `b`. The rewind goes through n1, and other clients go through n2. */
 export async function start(
   policy: Policy,
-  { ttlMs, isOlder = false, mayOnlyDelete = false, ...setup }: Setup = {},
+  { ttlMs, isStepwise = false, mayOnlyDelete = false, ...setup }: Setup = {},
 ): Promise<Store> {
   const cluster = await SimulatedCluster.start({
     buckets: [{ name: 'b', conflict_policy: policy, ttl_ms: ttlMs }],
@@ -138,7 +137,7 @@ export async function start(
           return await (keyValue[name](request as never) as unknown as Promise<never>).catch(failed);
         },
         async rewind(request) {
-          if (isOlder) throw itemFailure(ItemStatus.create({ code: 12 }), 'n1');
+          if (isStepwise) throw itemFailure(ItemStatus.create({ code: 7 }), 'n1');
           await beforeWrite?.(writes++);
           await exports.rewind(request).catch(failed);
         },
