@@ -27,7 +27,7 @@ export interface BackupBucket {
   readonly isDone: boolean;
   /** True if any of the files was read with `--local`. */
   readonly isLocal?: boolean;
-  /** See `ExportResponse.had_transactions`. Absent if it is unknown, as in backups from release 0.4.0 and earlier. */
+  /** See `ExportResponse.had_transactions`. Absent if it is unknown. */
   readonly hadTransactions?: boolean | undefined;
   /** True if the files are proven to hold only whole transactions. See `ExportResponse.proof`. */
   readonly isWhole?: true;
@@ -48,24 +48,27 @@ export interface BackupManifest {
   readonly finished: string | null;
   /** The output of `kindred cluster export`. */
   readonly configuration: { readonly buckets: readonly BucketSettings[] };
-  /** The cluster map version. It is fetched after `configuration`, so it is never older than that configuration. */
-  readonly mapNumber?: number;
+  /** The version of the cluster map, which is never older than `configuration`, or 0 if it is unknown. */
+  readonly mapNumber: number;
   /**
    * A revision that the source cluster had reached at the time of the backup. A restore makes the target cluster assign higher
-   * revisions to linearizable keys. Absent in backups from release 0.2.0.
+   * revisions to linearizable keys. It is 0 if it is unknown.
    */
-  readonly recentRevision?: number;
+  readonly recentRevision: number;
   /** Roles, identities and quotas, without tokens. Null if the caller lacked permission to read them. */
   readonly access: unknown;
   /** Set if the backup may lack acknowledged writes or whole buckets. It is a clause that says why. */
   readonly incomplete?: string | undefined;
-  /** Tells a resumed backup whether the cluster has been rebuilt. Absent in backups from release 0.5.0 and earlier. */
-  readonly nodes?: NodeIdentities;
+  /** Tells a resumed backup whether the cluster has been rebuilt. */
+  readonly nodes: NodeIdentities;
   readonly buckets: readonly BackupBucket[];
 }
 
 /** What a backup records besides its buckets, whether it is in a directory or in a repository. */
 export type BackupHeader = Omit<BackupManifest, 'kindredBackup' | 'nodes' | 'buckets'>;
+
+/** The values of the fields that a stored manifest may lack. */
+export const headerDefaults = { mapNumber: 0, recentRevision: 0 } as const;
 
 const manifestName = 'backup.json';
 
@@ -83,7 +86,7 @@ export async function readManifest(directory: string): Promise<BackupManifest | 
     throw new UsageError(`${path} cannot be read: ${message}`, { cause: error });
   }
   try {
-    const manifest = JSON.parse(text) as BackupManifest;
+    const manifest = { ...headerDefaults, nodes: {}, ...JSON.parse(text) } as BackupManifest;
     const hasBuckets = Array.isArray(manifest.buckets) && Array.isArray(manifest.configuration?.buckets);
     if (manifest.kindredBackup === 1 && hasBuckets) return manifest;
   } catch (error) {

@@ -37,7 +37,7 @@ test.each(['before', 'after'])(
     } as unknown as ClusterClient;
     const buckets = ['a', 'b'].map((name) => ({ name, files: [], resumeToken: '', isDone: false }));
     const manifest = { cluster: 'shop', buckets } as unknown as BackupManifest;
-    const clock = { isConfirmed: true, now: () => '' };
+    const clock = { now: () => '' };
     const options = { clock, signal: new AbortController().signal, note: () => {}, onProgress: () => {} };
     const { failures } = await WorkDirectory.use(
       { parent: directory, subject: 'backup', takenOver: '' },

@@ -78,8 +78,7 @@ async function resumableBackup(
   if (names instanceof Error)
     throw new UsageError(`${directory} cannot be written: ${names.message}`, { cause: names });
   if (found === undefined) {
-    // Release 0.4.0 and earlier leave backup.json.new behind if they are killed while writing their first manifest.
-    if (names.some((name) => !isWorkDirectory(name) && name !== 'backup.json.new'))
+    if (names.some((name) => !isWorkDirectory(name)))
       throw new UsageError(
         `${directory} is not empty and does not contain a backup: choose another directory. If it is a repository, put --repo before it`,
       );
@@ -92,7 +91,7 @@ async function resumableBackup(
       `${directory} has an unfinished backup of ${found.cluster}, but this cluster is ${cluster}`,
     );
   else if (areForeign(found, { clusterUid }) || wasRebuilt(found, nodes)) throw rebuiltError(directory);
-  else if (mapVersion < (found.mapNumber ?? 0))
+  else if (mapVersion < found.mapNumber)
     throw new UsageError(
       `${directory} has an unfinished backup from cluster map ${found.mapNumber}, but this node has the older map ${mapVersion}. Try again when the node has caught up, or choose another directory if the cluster was rebuilt`,
     );
@@ -100,7 +99,7 @@ async function resumableBackup(
 }
 
 function wasRebuilt(manifest: BackupManifest, nodes: NodeIdentities): boolean {
-  return areDisjoint(identitiesIn(manifest.nodes ?? {}), identitiesIn(nodes));
+  return areDisjoint(identitiesIn(manifest.nodes), identitiesIn(nodes));
 }
 
 function rebuiltError(directory: string): UsageError {
@@ -205,7 +204,7 @@ export async function runBackup(
   begun: BackupManifest,
   options: BackupOptions,
 ): Promise<BackupResult> {
-  const { cluster, mapNumber: mapVersion = 0 } = begun;
+  const { cluster, mapNumber: mapVersion } = begun;
   let manifest = begun;
   const failures = new Map<string, CallFailure>();
   // A restore trusts a finished bucket even if this process is killed, so check where its records came from first.

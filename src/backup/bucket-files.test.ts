@@ -75,7 +75,7 @@ async function save(...calls: (readonly Event[])[]) {
     signal: interrupt.signal,
     note: (text: string) => void notes.push(text),
     onProgress: () => {},
-    clock: { isConfirmed: true, now: () => new Date(0).toISOString() },
+    clock: { now: () => new Date(0).toISOString() },
     fileBytes: 1,
   };
   const { failure } = await WorkDirectory.use({ parent, subject: 'backup', takenOver: '' }, (work) =>
@@ -138,7 +138,7 @@ test.for<[string, Event, string, boolean]>([
 });
 
 test.for<[string, Event]>([
-  ['release 0.4.0', { done: true }],
+  ['a bucket that may have had transactions', { done: true }],
   ['a bucket without transactions', { ...unproven, hadTransactions: false }],
 ])('saves %s only once, without a note', async ([, end]) => {
   expect(await save([records('a=1'), end])).toEqual({

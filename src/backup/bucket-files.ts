@@ -121,7 +121,7 @@ class BucketFiles {
     const { name } = before;
     const corrections = new CorrectionFile(join(work.path, `${name}.corrections`));
     const request = {
-      ...backupRequest(name, this.#backup, this.#backup.clock.isConfirmed),
+      ...backupRequest(name, this.#backup),
       resumeToken: Buffer.from(before.resumeToken, 'base64'),
     };
     let bucket = before;

@@ -4,11 +4,10 @@ import type { Clock } from '../env/env.ts';
 import { AccessServiceDefinition, GetAccessResponse } from '../gen/kindred/v1/access.ts';
 import { ClusterServiceDefinition } from '../gen/kindred/v1/cluster.ts';
 import type { ExportRequest } from '../gen/kindred/v1/export.ts';
-import { NodeState, TopologyServiceDefinition } from '../gen/kindred/v1/topology.ts';
 import type { Node } from '../toolkit/client/client.ts';
 import { asFailure, CallFailure } from '../toolkit/client/failure.ts';
 import { type Endpoints, fromAnyNode, unconfirmed } from './any-node.ts';
-import type { BackupManifest } from './backup-folder.ts';
+import type { BackupHeader } from './backup-folder.ts';
 import { clusterTimeMs } from './cluster-time.ts';
 
 /** The flags that limit which replicas a backup needs. See `ExportRequest`. */
@@ -18,14 +17,9 @@ export interface BackupReach {
 }
 
 /** What a manifest records about the cluster. */
-export type ClusterFacts = Required<
-  Pick<BackupManifest, 'cluster' | 'configuration' | 'mapNumber' | 'recentRevision' | 'access'>
-> &
-  Pick<BackupManifest, 'incomplete' | 'clusterUid'>;
+export type ClusterFacts = Omit<BackupHeader, 'begun' | 'finished'>;
 
 export interface BackupClock {
-  /** False if the cluster couldn't confirm its time. */
-  readonly isConfirmed: boolean;
   /** Returns the time in ISO 8601. */
   now(): string;
 }
@@ -63,23 +57,15 @@ export async function backupClock(
 ): Promise<BackupClock> {
   const clusterMs = await backupTimeMs(client, reach);
   const originMs = (clusterMs ?? own.wallMicros() / 1000) - own.monotonicMs();
-  return {
-    isConfirmed: clusterMs !== undefined,
-    now: () => new Date(originMs + own.monotonicMs()).toISOString(),
-  };
+  return { now: () => new Date(originMs + own.monotonicMs()).toISOString() };
 }
 
-/** `hasTime` is false if `backupTimeMs` returned no time. A node of release 0.5.0 would then omit keys by its own clock. */
-export function backupRequest(
-  bucket: string,
-  { local, allowIncomplete }: BackupReach,
-  hasTime: boolean,
-): ExportRequest {
+export function backupRequest(bucket: string, { local, allowIncomplete }: BackupReach): ExportRequest {
   return {
     range: { bucket, prefix: noBytes, start: noBytes, end: noBytes },
     local,
     allowIncomplete,
-    omitExpired: hasTime,
+    omitExpired: true,
     wholeTransactions: true,
     reportTransactions: true,
     resumeToken: noBytes,
@@ -88,33 +74,12 @@ export function backupRequest(
 
 async function factsAt(node: Node, confirm: boolean, local: boolean): Promise<ClusterFacts> {
   const exported = await node.call(ClusterServiceDefinition, 'exportConfiguration', { confirm, local });
-  const mapNumber = exported.mapNumber ?? (await mapVersionOfOlderNode(node, confirm, local));
-  const configuration = JSON.parse(exported.configuration) as BackupManifest['configuration'] & {
+  const configuration = JSON.parse(exported.configuration) as BackupHeader['configuration'] & {
     cluster: { id: string };
   };
-  const { recentRevision = 0, clusterUid } = exported;
+  const { mapNumber = 0, recentRevision = 0, clusterUid } = exported;
   const access = await accessAt(node, confirm ? mapNumber : 0);
   return { cluster: configuration.cluster.id, clusterUid, configuration, mapNumber, recentRevision, access };
-}
-
-/**
- * Release 0.5.0 and earlier can't confirm their map, but a node that is connected to a majority learns of a new one at once. Call this
- * after fetching the configuration, so that no exported bucket is newer than the result.
- */
-async function mapVersionOfOlderNode(node: Node, confirm: boolean, local: boolean): Promise<number> {
-  const { topology, regionStatus } = await node.call(TopologyServiceDefinition, 'getTopology', {
-    includeTokens: false,
-  });
-  const region = local ? regionStatus?.region : undefined;
-  const nodes =
-    topology?.nodes.filter(({ datacenter }) => region === undefined || datacenter === region) ?? [];
-  const away = nodes.filter(({ state }) => state !== NodeState.NODE_STATE_UP).map(({ id }) => id);
-  if (confirm && away.length > 0 && 2 * away.length >= nodes.length)
-    throw unconfirmed(
-      node,
-      `the list of buckets can't be confirmed, because the node can't reach ${away.join(', ')}`,
-    );
-  return topology?.epoch ?? 0;
 }
 
 /** Returns null if the caller lacks permission. */
@@ -124,7 +89,7 @@ async function accessAt(node: Node, mapVersion: number): Promise<unknown> {
   });
   if (access === undefined) return null;
   // A load balancer may send each call to another node.
-  if ((access.mapNumber ?? mapVersion) < mapVersion)
+  if ((access.mapNumber ?? 0) < mapVersion)
     throw unconfirmed(
       node,
       "the permissions can't be confirmed, because the node has an outdated cluster map",

@@ -6,8 +6,8 @@
  *     sum,'=1+2,kindred:escaped
  *
  * An apostrophe alone could be part of the data, so an escaped row ends with a marker. The marker has no column in the header. As a
- * result, an export without formulas is plain CSV, and release 0.3.0 rejects escaped rows instead of storing the apostrophes. The
- * marker also stays with its row when a spreadsheet sorts the file and saves it. This format must not change.
+ * result, an export without formulas is plain CSV, and the marker stays with its row when a spreadsheet sorts the file and saves it.
+ * This format must not change.
  */
 
 export const ESCAPE_MARKER = 'kindred:escaped';

@@ -169,7 +169,7 @@ test.for([
   expect(proofOf(last, isLinearizable)).toEqual({ kind: 'whole' });
 });
 
-test('an unproven export has a reason, and an earlier release is not asked again', () => {
+test('an unproven export has a reason, and is retried only if the node says so', () => {
   const proof = { proven: false, reason: 'it was resumed', retryable: true };
   expect(proofOf({ proof }, true)).toEqual({ kind: 'unproven', reason: 'it was resumed', mayRetry: true });
   expect(proofOf({ proof: undefined }, true)).toMatchObject({ kind: 'unproven', mayRetry: false });

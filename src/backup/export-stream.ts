@@ -104,7 +104,7 @@ export function proofOf(
   isLinearizable: boolean,
 ): Proof {
   if (!isLinearizable || hadTransactions === false || proof?.proven === true) return { kind: 'whole' };
-  const reason = proof?.reason ?? 'the node runs release 0.4.0 or earlier';
+  const reason = proof?.reason ?? 'the node sent no proof';
   return { kind: 'unproven', reason, mayRetry: proof?.retryable === true };
 }
 

@@ -180,7 +180,7 @@ export function accessNotes(access: RestoredAccess, flags: RestoreFlags): readon
       ];
     case 'failed':
       return [
-        `${changesText(access.missing)} ${access.failure.outcome === 'not-applied' ? 'could not be restored' : 'may be missing'}. In an upgraded cluster, adding the first role, identity or quota may require every node to be up`,
+        `${changesText(access.missing)} ${access.failure.outcome === 'not-applied' ? 'could not be restored' : 'may be missing'}`,
       ];
     case 'restored':
       return [

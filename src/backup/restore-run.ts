@@ -4,7 +4,6 @@ import { ClusterServiceDefinition } from '../gen/kindred/v1/cluster.ts';
 import { ExportedRecord } from '../gen/kindred/v1/export.ts';
 import type { MergedValue } from '../gen/kindred/v1/types.ts';
 import type { ClusterClient } from '../toolkit/client/client.ts';
-import { CallFailure } from '../toolkit/client/failure.ts';
 import type { BackupHeader } from './backup-folder.ts';
 import { ImportRun, type ImportTotals } from './import-run.ts';
 import { type ClusterConfiguration, type PlannedBucket, planBucket } from './planned-bucket.ts';
@@ -30,24 +29,6 @@ export async function createBucket(client: ClusterClient, { name, settings }: Pl
   const written = Object.entries(settings).map(([field, value]) => [field, JSON.stringify(value)]);
   const request = { name, settings: Object.fromEntries(written) };
   await client.mutate(ClusterServiceDefinition, 'createBucket', request);
-}
-
-/**
- * Ensures that new revisions and fencing tokens are higher than those that the source cluster issued. Resolves with false if the
- * node's release doesn't support this. Throws CallFailure.
- */
-export async function advanceRevisions(
-  client: ClusterClient,
-  { recentRevision: minRevision = 0 }: BackupHeader,
-  bucket: string,
-): Promise<boolean> {
-  try {
-    await client.mutate(ClusterServiceDefinition, 'advanceRevisions', { bucket, minRevision });
-    return true;
-  } catch (error) {
-    if (error instanceof CallFailure && error.code === 'UNIMPLEMENTED') return false;
-    throw error;
-  }
 }
 
 /** Prepares the import of a bucket, without starting it. */

@@ -22,8 +22,8 @@ export interface SavedBackup {
   readonly manifest: BackupHeader;
   /** The name of the source cluster, with the ID that a repository gives it. */
   readonly cluster: string;
-  /** The nodes of that cluster, if the backup records them. */
-  readonly nodes?: NodeIdentities | undefined;
+  /** The nodes of that cluster. It is empty if the backup doesn't record them. */
+  readonly nodes: NodeIdentities;
   readonly buckets: readonly SavedBucket[];
   /**
    * Yields a bucket's records in batches, in the order of an export and with each key once. `into` renames the bucket. Throws

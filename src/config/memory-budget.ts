@@ -103,7 +103,7 @@ export function planMemory(budgetBytes: number): MemoryPlan {
 
 /** The memory that an open watch may take, including its call. Most take 4 KiB, but one that goes through grpc-js takes 16 KiB. */
 const watchBytes = 20 * 1024;
-/** Earlier releases served this many watches on any budget. */
+/** A node serves this many watches on any budget. */
 const watchesMin = 1_000;
 
 /** Returns the limits of watches. The plan reserves nothing for them, because most nodes serve few watches. */

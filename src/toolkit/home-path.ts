@@ -28,7 +28,7 @@ export const resolveDataPath: ResolvePath = (text) => {
     };
   }
   const path = expandHome(text);
-  // Earlier releases treated "~" as a literal directory name. Don't abandon the data that they stored there.
+  // The data may be in a directory that is literally named "~". Don't abandon it.
   if (path !== text && existsSync(text) && !existsSync(path)) {
     return {
       kind: 'problem',

@@ -111,8 +111,8 @@ test('a cluster names its region, adds another, moves buckets between them and r
     /u2 +member +\S+ +us .*If us is lost:\n {2}patients: unaffected/s,
   );
 
-  await kindred(u1, 'bucket set carts --copies us=2 --watch');
-  await kindred(u1, 'bucket set locks --leader-region us --watch');
+  await kindred(u1, 'bucket update carts --copies us=2 --watch');
+  await kindred(u1, 'bucket update locks --leader-region us --watch');
   expect(await stored(eu)).toEqual({ locks: 60, patients: 60 });
   expect(await u1.clients.buckets.getBucket({ name: 'locks' })).toMatchObject({
     bucket: { replication: 5, copies: { eu: 3, us: 2 }, leaderRegion: 'us' },
@@ -139,14 +139,16 @@ test('new buckets follow the default bucket, and the exported configuration and 
   const joining = await waiting(cluster, n1, 'eu', ['e1']);
   await change(n1, '--add e1');
   await Promise.all(joining);
-  expect(await rejection(n1, 'bucket set default --copies eu=1,us=1')).toContain('choose the default level');
-  await kindred(n1, 'bucket set default --copies eu=1,us=1 --level local-quorum --watch');
+  expect(await rejection(n1, 'bucket update default --copies eu=1,us=1')).toContain(
+    'choose the default level',
+  );
+  await kindred(n1, 'bucket update default --copies eu=1,us=1 --level local-quorum --watch');
   await kindred(n1, 'bucket create carts');
   await kindred(n1, 'bucket create locks --set conflict_policy=linearizable');
   await kindred(n1, 'bucket create patients --replication 1');
   expect(await rejection(n1, 'bucket create far --copies ap=1')).toContain('the regions are eu, us');
-  expect(await rejection(n1, 'bucket set carts --replication 1')).toContain('copies add up to 2');
-  expect(await rejection(n1, 'bucket set carts --leader-region eu')).toContain(
+  expect(await rejection(n1, 'bucket update carts --replication 1')).toContain('copies add up to 2');
+  expect(await rejection(n1, 'bucket update carts --leader-region eu')).toContain(
     'only linearizable buckets have leaders',
   );
   const listed = JSON.parse(await kindred(n1, 'buckets --json'));

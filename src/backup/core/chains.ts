@@ -7,7 +7,6 @@
  *     data/CHAIN/RUN-NUMBER.records.gz[.age]
  *
  * CHAIN is OPENED_CLOSES_RANDOM, and times look like 20270302T090000.000Z. Backups are kept for years, so these names must not change.
- * Release 0.5.0 doesn't list an incomplete backup, so it can't mistake one for a complete one.
  */
 
 export interface Chain {

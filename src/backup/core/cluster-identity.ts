@@ -1,18 +1,18 @@
 /**
- * Decides whether a backup came from a cluster. A rebuilt cluster has another UID, but a copy has the same one, and backups from
- * releases before 0.7.0 have none. Each backup therefore also records the identities of the cluster's nodes, which cover the random IDs
- * of their stores. A cluster stays the same while each backup shares a store with the one before it.
+ * Decides whether a backup came from a cluster. A rebuilt cluster has another UID, but a copy has the same one, and a backup may have
+ * none. Each backup therefore also records the identities of the cluster's nodes, which cover the random IDs of their stores. A cluster
+ * stays the same while each backup shares a store with the one before it.
  */
 
 import { areForeign } from '../../core/cluster-uid.ts';
 
-/** `PlacementNode.identity` for each member. It is `undefined` if the member is down or runs a release before 0.5.0. */
+/** `PlacementNode.identity` for each member. It is `undefined` if the member is down. */
 export type NodeIdentities = Readonly<Record<string, number | undefined>>;
 
 /** What a manifest records to recognize its cluster. */
 export interface ClusterIdentity {
   /** A random label that each backup inherits. It lets operators tell apart clusters that have the same name. */
-  readonly id: string;
+  readonly id?: string;
   readonly nodes: NodeIdentities;
   /** When the cluster took the repository over, in ISO 8601. Earlier backups belong to other clusters. */
   readonly since?: string | undefined;
@@ -22,16 +22,13 @@ export interface ClusterIdentity {
 export interface SavedCluster {
   readonly cluster: string;
   readonly clusterUid?: string | undefined;
-  readonly partitions: number;
-  readonly mapNumber?: number;
-  /** Absent in backups from release 0.5.0. */
-  readonly identity?: ClusterIdentity;
+  readonly mapNumber: number;
+  readonly identity: ClusterIdentity;
 }
 
 export interface LiveCluster {
   readonly cluster: string;
   readonly clusterUid?: string | undefined;
-  readonly partitions: number;
   /** `undefined` if the map may be outdated. */
   readonly mapNumber: number | undefined;
   /** The identities that its nodes are known to have or to have had. */
@@ -41,29 +38,26 @@ export interface LiveCluster {
 export type Origin =
   | { readonly kind: 'same' }
   | { readonly kind: 'other'; readonly reason: string }
-  /** One side has no identities, so only the records can tell. */
+  /** One side has no identities, so only an operator can tell. */
   | { readonly kind: 'unknown' };
 
 export function originOf(saved: SavedCluster, live: LiveCluster): Origin {
   const other = (reason: string): Origin => ({ kind: 'other', reason });
   if (saved.cluster !== live.cluster) return other(`this cluster is ${live.cluster}`);
   if (areForeign(saved, live)) return other('this cluster has another UID, so it was rebuilt or copied');
-  const identities = identitiesIn(saved.identity?.nodes ?? {});
+  const identities = identitiesIn(saved.identity.nodes);
   if (areDisjoint(identities, live.identities))
     return other('this cluster has none of its data directories, so it was rebuilt or copied');
-  if (live.mapNumber !== undefined && live.mapNumber < (saved.mapNumber ?? 0))
+  if (live.mapNumber !== undefined && live.mapNumber < saved.mapNumber)
     return other(
       `this cluster has map version ${live.mapNumber}, while that one had reached ${saved.mapNumber}`,
     );
-  if (identities.length > 0 && live.identities.length > 0) return { kind: 'same' };
-  return saved.partitions === live.partitions
-    ? { kind: 'unknown' }
-    : other(`this cluster has ${live.partitions} partitions instead of ${saved.partitions}`);
+  return { kind: identities.length > 0 && live.identities.length > 0 ? 'same' : 'unknown' };
 }
 
 /** The name by which `--list` shows a cluster and `--take-over` selects it, such as `shop/3fa9c2d1`. */
 export function clusterLabel({ cluster, identity }: Pick<SavedCluster, 'cluster' | 'identity'>): string {
-  return identity === undefined ? cluster : `${cluster}/${identity.id}`;
+  return identity.id === undefined ? cluster : `${cluster}/${identity.id}`;
 }
 
 export function identitiesIn(nodes: NodeIdentities): number[] {

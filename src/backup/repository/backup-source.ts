@@ -20,7 +20,7 @@ export interface BackupSource {
   describe(): Promise<ClusterFacts & { readonly partitions: number }>;
   /** `cluster` is the name that `describe` returned. */
   nodeIdentities(cluster: string): Promise<NodeIdentities>;
-  /** See `backupTimeMs`. Call it before `export`, which otherwise includes expired keys. */
+  /** See `backupTimeMs`. */
   clockMs(): Promise<number | undefined>;
   /** Throws BucketDeleted, and ends early if `signal` is aborted. `mapVersion` is the one that `describe` returned. */
   export(
@@ -45,7 +45,6 @@ export class BucketDeleted extends Error {}
 
 /** The methods throw CallFailure. */
 export function clusterSource(client: ClusterClient, reach: BackupReach): BackupSource {
-  let hasTime = false;
   return {
     isLocal: reach.local === true,
     async describe() {
@@ -54,15 +53,10 @@ export function clusterSource(client: ClusterClient, reach: BackupReach): Backup
       return { ...facts, partitions: cluster.partitions };
     },
     nodeIdentities: (cluster) => nodeIdentities(client, cluster),
-    async clockMs() {
-      const timeMs = await backupTimeMs(client, reach);
-      hasTime = timeMs !== undefined;
-      return timeMs;
-    },
+    clockMs: () => backupTimeMs(client, reach),
     async *export(bucket, mapVersion, signal, waits) {
-      const request = backupRequest(bucket, reach, hasTime);
       try {
-        yield* exportRange(client, request, signal, { ...waits, mapVersion });
+        yield* exportRange(client, backupRequest(bucket, reach), signal, { ...waits, mapVersion });
       } catch (error) {
         const isUnknown = error instanceof CallFailure && error.reason === 'BUCKET_UNKNOWN';
         throw isUnknown && !isOutdated(error, mapVersion) ? new BucketDeleted(bucket) : error;

@@ -12,8 +12,7 @@ export interface StoredBackup {
 export interface RepositoryManifest extends BackupHeader {
   readonly kindredRepository: 1;
   readonly finished: string;
-  /** Absent in backups from release 0.5.0. */
-  readonly identity?: ClusterIdentity;
+  readonly identity: ClusterIdentity;
   /** The name of the manifest that this backup builds on, or null for a full backup. A restore doesn't need that manifest. */
   readonly parent: string | null;
   /** The public key of the chain's objects, or null if they aren't encrypted. */

@@ -3,7 +3,6 @@ import { nodeId } from '../../core/identity.ts';
 import { hash64 } from '../../env/xxhash.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import type { ClusterClient } from '../../toolkit/client/client.ts';
-import { CallFailure } from '../../toolkit/client/failure.ts';
 import type { NodeIdentities } from '../core/cluster-identity.ts';
 
 /** Returns the identities of the members of the cluster named `cluster`. Throws CallFailure. */
@@ -11,18 +10,13 @@ export async function nodeIdentities(
   client: Pick<ClusterClient, 'query'>,
   cluster: string,
 ): Promise<NodeIdentities> {
-  try {
-    const request = { bucket: 'default', allRegions: true, endpoints: [] };
-    const { nodes } = await client.query(TopologyServiceDefinition, 'getPlacement', request);
-    return Object.fromEntries(
-      nodes.map(({ id, identity }) => {
-        // A member that is down gets a placeholder, which is the same in every cluster of this name.
-        const placeholder = memberIdentity(hash64, cluster, nodeId(id), undefined);
-        return [id, identity === placeholder ? undefined : identity];
-      }),
-    );
-  } catch (error) {
-    if (error instanceof CallFailure && error.code === 'UNIMPLEMENTED') return {};
-    throw error;
-  }
+  const request = { bucket: 'default', allRegions: true, endpoints: [] };
+  const { nodes } = await client.query(TopologyServiceDefinition, 'getPlacement', request);
+  return Object.fromEntries(
+    nodes.map(({ id, identity }) => {
+      // A member that is down gets a placeholder, which is the same in every cluster of this name.
+      const placeholder = memberIdentity(hash64, cluster, nodeId(id), undefined);
+      return [id, identity === placeholder ? undefined : identity];
+    }),
+  );
 }

@@ -37,7 +37,7 @@ export async function repositoryBackup(
     words: ['--repo', repository.location, '--at', manifest.finished],
     manifest,
     cluster: clusterLabel(manifest),
-    nodes: manifest.identity?.nodes,
+    nodes: manifest.identity.nodes,
     buckets: savedBuckets(manifest),
     async *records(bucket, into = bucket, onLoss = undefined) {
       const layers = named([bucket]).flatMap(allLayers);

@@ -1,6 +1,7 @@
 import { expect, test, vi } from 'vitest';
-import { BackupWorld, hourMs } from '../../../test/support/fakes/backup-world.ts';
+import { BackupWorld } from '../../../test/support/fakes/backup-world.ts';
 import { clusterLabel, type NodeIdentities } from '../core/cluster-identity.ts';
+import type { RepositoryManifest } from './manifest.ts';
 
 type Change = (world: BackupWorld) => unknown;
 
@@ -57,7 +58,6 @@ test.each<[string, NodeIdentities[]]>([
       { n1: 4, n2: 2, n3: 3 },
     ],
   ],
-  ['returns to a release without identities for a while', [{ n1: undefined }, { n1: 1 }]],
 ])('a cluster that %s keeps its repository and its label', async (_, steps) => {
   const world = shop();
   const label = clusterLabel((await world.backUp()).manifest);
@@ -127,66 +127,18 @@ test('a backup is discarded if the cluster is rebuilt while it runs', async () =
   await expectRejected(world, 'the cluster was replaced while it ran');
 });
 
-test.each<[string, Change]>([
-  ['is unchanged', () => {}],
-  ['has only new keys', (world) => Object.assign(world, { contents: { carts: { b: '2' } } })],
-  ['has lost all keys to their TTLs', (world) => Object.assign(world, { contents: { carts: {} } })],
-  ['has new disks, and the same linearizable keys', (world) => Object.assign(world, { nodes: { n1: 9 } })],
-  ['has an unavailable bucket', (world) => Object.assign(world, { unavailable: ['carts'] })],
-  ['has a closed chain', (world) => world.env.advance(100 * hourMs)],
-  [
-    'has lost its data objects',
-    ({ store }) => store.list('data/').then((all) => all.map(({ name }) => store.delete(name))),
-  ],
-])(
-  'a cluster that %s continues a repository of release 0.5.0, and protects it from then on',
-  async (_, change) => {
-    const world = shop();
-    await world.backUpWithoutIdentity();
-    await change(world);
-    await world.backUp();
-    world.nodes = { n1: 7 };
-    await expectRejected(world, 'rebuilt or copied');
-  },
-);
-
-test('nodes that are too old for identities are recognized by the stores in their records', async () => {
+test('a backup without identities restores, and the next backup needs one takeover', async () => {
   const world = shop();
-  world.nodes = {};
-  await world.backUp();
-  world.contents = { carts: { b: '2' } };
-  await world.backUp();
-  world.writer++;
-  await expectRejected(world, 'did not write their records');
-});
+  const { listed, manifest } = await world.backUp();
+  const { identity: _, ...anonymous } = manifest;
+  await world.store.delete(listed.name);
+  const saved = await world.repository.writeManifest(listed.chain, anonymous as RepositoryManifest);
+  expect(await world.restored(saved)).toEqual(world.contents);
 
-test('a cluster whose linearizable keys have all changed continues a repository of release 0.5.0', async () => {
-  const world = shop();
-  world.contents = { ledger: { balance: '1' } };
-  await world.backUpWithoutIdentity();
-  world.contents = { ledger: { balance: '2' } };
+  await expectRejected(world, 'back up once with --take-over shop.');
+  expect((await world.backUp({ takeOver: 'shop' })).manifest.parent).toBeNull();
   expect((await world.backUp()).manifest.parent).not.toBeNull();
+  expect(await world.restored(saved)).toEqual(world.contents);
+  world.nodes = { n1: 7 };
+  await expectRejected(world, 'rebuilt or copied');
 });
-
-test.each<[string, Partial<BackupWorld>, string]>([
-  ['is empty', {}, 'did not write their records'],
-  [
-    'has new values for the same keys',
-    { contents: { carts: { a: '1' }, ledger: { lock: '2' } } },
-    'did not write their records',
-  ],
-  ['is being restored', { writer: 100, contents: { carts: { a: '1' } } }, 'did not write their records'],
-  ['has an older map', { mapNumber: 1 }, 'has map version 1'],
-  ['has another partition count', { partitions: 64 }, '64 partitions instead of 16'],
-])(
-  'a rebuilt cluster that %s needs a takeover for a repository of release 0.5.0',
-  async (_, state, message) => {
-    const world = shop();
-    await world.backUpWithoutIdentity();
-    world.rebuild();
-    Object.assign(world, state);
-    await expectRejected(world, message);
-    world.contents = { carts: { a: '2' } };
-    expect((await world.backUp({ takeOver: 'shop' })).manifest.parent).toBeNull();
-  },
-);

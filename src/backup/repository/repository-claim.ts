@@ -15,7 +15,6 @@ import type { BackupDependencies, BackupOptions } from './backup-options.ts';
 import type { Description } from './backup-source.ts';
 import { nowMs } from './checked-time.ts';
 import type { RepositoryManifest, StoredBackup } from './manifest.ts';
-import { sharesHistory } from './record-samples.ts';
 import { CorruptBackup, type Repository, UnreadableBackup } from './repository.ts';
 
 /** A repository, as seen by the cluster that may use it. */
@@ -39,11 +38,10 @@ export class ForeignRepository extends UsageError {}
  * reports. Throws ForeignRepository, UsageError if the key is wrong, CommandError and CallFailure.
  */
 export async function claimRepository(
-  dependencies: BackupDependencies,
+  { env, repository, source }: BackupDependencies,
   listed: readonly ListedBackup[],
-  { takeOver, memory, note, signal }: BackupOptions,
+  { takeOver, memory, note }: BackupOptions,
 ): Promise<Claim> {
-  const { env, repository, source } = dependencies;
   const plausible = plausibleBackups(listed, nowMs(env));
   // A wrong clock must not make a repository look unused.
   const misdated = listed.filter((backup) => !plausible.includes(backup));
@@ -63,25 +61,22 @@ export async function claimRepository(
     mapNumber: description.incomplete === undefined ? description.mapNumber : undefined,
     identities: current.length > 0 ? [...memory.identities] : [],
   });
-  const isOwn =
-    origin.kind === 'unknown'
-      ? await sharesHistory(dependencies, manifest, description, nodes, signal)
-      : origin.kind === 'same';
-  if (isOwn) {
-    const since = manifest.identity?.since;
+  if (origin.kind === 'same') {
+    const { since } = manifest.identity;
     const backups = plausible.filter(({ begunMs }) => since === undefined || begunMs >= Date.parse(since));
     return { ...claim, newest: last, backups };
   }
   const label = clusterLabel(manifest);
   if (takeOver === label) return { ...claim, takenFrom: label, takenRecords: recordsIn(manifest) };
-  const reason =
+  const flag = `--take-over ${shellWord(label)}`;
+  const problem =
     origin.kind === 'other'
-      ? origin.reason
-      : 'this cluster did not write their records, so it was probably rebuilt or copied';
+      ? `${origin.reason}. Give each cluster its own repository. If this cluster replaces that one, restore the backup first, and then back up with ${flag}`
+      : `they don't identify its nodes. If this is that cluster, or was restored from it, back up once with ${flag}. Otherwise, use another repository`;
   const mismatch =
     takeOver === undefined ? '' : `--take-over names ${takeOver}, which doesn't own the repository. `;
   throw new ForeignRepository(
-    `${mismatch}${repository.location} has backups of the cluster ${label}, but ${reason}. Give each cluster its own repository. If this cluster replaces that one, restore the backup first, and then back up with --take-over ${shellWord(label)}`,
+    `${mismatch}${repository.location} has backups of the cluster ${label}, but ${problem}`,
   );
 }
 

@@ -3,6 +3,7 @@
 import { hash } from 'node:crypto';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { CommandError, UsageError } from '../../toolkit/output/terminal.ts';
+import { headerDefaults } from '../backup-folder.ts';
 import { backupsIn, type Chain, type ListedBackup, manifestsFolder, namedBackup } from '../core/chains.ts';
 import { type BackupKey, keyFileVariable } from './backup-key.ts';
 import type { RepositoryManifest, StoredObject } from './manifest.ts';
@@ -60,7 +61,11 @@ export class Repository {
         `the backups in ${this.location} are not encrypted: unset ${keyFileVariable}, or use another repository`,
       );
     const text = (await this.read({ name, sha256: backup.checksum })).toString();
-    const manifest = JSON.parse(text) as RepositoryManifest;
+    const manifest = {
+      ...headerDefaults,
+      identity: { nodes: {} },
+      ...JSON.parse(text),
+    } as RepositoryManifest;
     if (manifest.kindredRepository !== 1)
       throw new UsageError(`${this.#place(name)} requires a newer release of kindred`);
     if (Date.parse(manifest.begun) !== backup.begunMs || Date.parse(manifest.finished) !== backup.finishedMs)

@@ -122,7 +122,7 @@ export class Scheduler {
     const latest = backups.find(({ isComplete }) => isComplete);
     const isUrgent =
       (latest?.isProven === true && latest !== success) ||
-      hasMostlyNewStores(newest?.manifest.identity?.nodes ?? {}, nodes);
+      hasMostlyNewStores(newest?.manifest.identity.nodes ?? {}, nodes);
     // Even an urgent backup waits a little after the last one, in case the storage loses every backup at once.
     if (isUrgent) return madeMs + Math.min(everyMs, pollMs);
     return Math.max(latest?.begunMs ?? never, madeMs) + everyMs;

@@ -9,7 +9,7 @@ import { crdtChangesOf } from './key-state.ts';
 
 export interface LiveLimits {
   readonly bucket: Pick<Bucket, 'maxValueBytes'>;
-  /** The cluster's `data_types.members_max`. Releases before 0.5.0 don't report it. */
+  /** The cluster's `data_types.members_max`. */
   readonly membersMax?: number | undefined;
 }
 

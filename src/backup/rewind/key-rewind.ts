@@ -45,7 +45,7 @@ const keyReasons: readonly string[] = ['TOO_LARGE', 'TOO_MANY_SIBLINGS', 'DISK_F
 const problems = {
   impossible: 'the backup has both a CRDT and a plain value for this key',
   undated:
-    "the saved value has a TTL, and the cluster can't confirm the time. Start the nodes that are down, correct the nodes' clocks, and upgrade any node that runs release 0.4.0 or earlier",
+    "the saved value has a TTL, and the cluster can't confirm the time. Start the nodes that are down, and correct the nodes' clocks",
 };
 
 export class KeyRewind {
@@ -139,8 +139,8 @@ export class KeyRewind {
     } catch (error) {
       if (!(error instanceof CallFailure) || error.outcome === 'unknown') throw error;
       // Ordinary writes may need fewer permissions. A put, for example, doesn't need `delete`.
-      if (error.code === 'PERMISSION_DENIED') this.denial ??= error.message;
-      else if (!isFromOlderNode(error)) throw error;
+      if (error.code !== 'PERMISSION_DENIED') throw error;
+      this.denial ??= error.message;
       if (step.kind !== 'deleted') this.stepwise++;
       if (dryRun) return;
       // Without the time, only values that never expire are written.
@@ -167,12 +167,4 @@ function compactExport(record: VersionedRecord): Omit<ExportedRecord, 'key'> {
     clock,
     versions: versions.map((one) => (one.mergeState.length > 0 ? { ...one, version: undefined } : one)),
   };
-}
-
-/** A newer node may forward the call to an older one, which finds no operation in it. An older node also finds nothing in a piece. */
-function isFromOlderNode({ code, detail }: CallFailure): boolean {
-  return (
-    code === 'UNIMPLEMENTED' ||
-    (code === 'INVALID_ARGUMENT' && ['op', 'records'].includes(detail?.field ?? ''))
-  );
 }

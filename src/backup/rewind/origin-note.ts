@@ -13,7 +13,7 @@ export async function originNote(
   backup: SavedBackup,
   cluster: string,
 ): Promise<string | undefined> {
-  const { manifest, nodes = {} } = backup;
+  const { manifest, nodes } = backup;
   if (cluster !== manifest.cluster)
     return `the backup is from cluster ${manifest.cluster}, but this is ${cluster}`;
   const other = `another cluster that is also named ${cluster}`;

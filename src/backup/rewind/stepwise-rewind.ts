@@ -1,6 +1,6 @@
 /**
- * Rewinds a key with ordinary writes, for nodes before release 0.6.0, which lack the Rewind RPC, and for callers that may not use it. No
- * such write can replace a CRDT, so the key is deleted first, and stays absent if a later write fails.
+ * Rewinds a key with ordinary writes, for callers that may not use the Rewind RPC. No such write can replace a CRDT, so the key is
+ * deleted first, and stays absent if a later write fails.
  */
 
 import type { TypedState } from '../../core/crdt/typed-state.ts';

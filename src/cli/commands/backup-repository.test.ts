@@ -14,7 +14,7 @@ import { hash64 } from '../../env/xxhash.ts';
 import { AccessServiceDefinition } from '../../gen/kindred/v1/access.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import { type ExportRequest, ExportServiceDefinition } from '../../gen/kindred/v1/export.ts';
-import { ProbeServiceDefinition, TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
+import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import { ErrorReason } from '../../gen/kindred/v1/types.ts';
 
 const records = [{ key: { bucket: 'ledger', key: Buffer.from('a') } }];
@@ -26,17 +26,12 @@ async function scripted(script: object, buckets: readonly object[] = []) {
     buckets: [{ name: 'ledger', conflict_policy: 'linearizable' }, ...buckets],
   };
   const server = new ScriptedServer(
-    [
-      AccessServiceDefinition,
-      ClusterServiceDefinition,
-      ExportServiceDefinition,
-      ProbeServiceDefinition,
-      TopologyServiceDefinition,
-    ],
+    [AccessServiceDefinition, ClusterServiceDefinition, ExportServiceDefinition, TopologyServiceDefinition],
     {
-      exportConfiguration: async () => ({ configuration: JSON.stringify(configuration) }),
-      getTopology: async () => ({ topology: { epoch: 7 } }),
-      getAccess: async () => ({}),
+      exportConfiguration: async () => ({ configuration: JSON.stringify(configuration), mapNumber: 7 }),
+      getTopology: async () => ({ clusterTime: { micros: repositoryEnv.clock.wallMicros() } }),
+      getPlacement: async () => ({ nodes: [{ id: 'n1', identity: 1 }] }),
+      getAccess: async () => ({ mapNumber: 7 }),
       ...script,
     },
   );
@@ -178,7 +173,11 @@ test('a rebuilt cluster is rejected although the same member is down in both', a
 });
 
 test('--list and --settings describe a backup and its cluster', async () => {
-  const getAccess = async () => ({ roles: [{ name: 'reader' }], bucketQuotas: [{ bucket: 'ledger' }] });
+  const getAccess = async () => ({
+    mapNumber: 7,
+    roles: [{ name: 'reader' }],
+    bucketQuotas: [{ bucket: 'ledger' }],
+  });
   const { repo, run, backUp } = await scripted({ export: provenExport, getAccess });
   await backUp();
   expect((await run('restore', '--list')).out).toMatch(
@@ -203,7 +202,7 @@ test('--list and --settings describe a backup and its cluster', async () => {
 
 test("the clock is compared with the node's", async () => {
   const { backUp } = await scripted({
-    probe: async () => ({ clockMicros: (Date.now() - 86_400_000) * 1000 }),
+    getTopology: async () => ({ clusterTime: { micros: (Date.now() - 86_400_000) * 1000 } }),
   });
   expect(await backUp()).toMatchObject({ code: 1, err: expect.stringContaining("ahead of the cluster's") });
 });

@@ -41,6 +41,7 @@ beforeAll(async () => {
   server = createServer();
   server.add(cluster, {
     exportConfiguration: async () => ({
+      mapNumber: current.epoch,
       configuration: JSON.stringify({
         cluster: { id: 'shop' },
         buckets: current.buckets.map((name) => ({ name })),
@@ -49,7 +50,6 @@ beforeAll(async () => {
   });
   server.add(topology, {
     getTopology: async () => ({
-      topology: { epoch: current.epoch },
       clusterTime: reachesPeers
         ? { micros: Date.parse(clusterTime) * 1000 }
         : { reason: 'only n1 can be reached' },

@@ -46,7 +46,6 @@ export function addBucketCommands(program: Command, context: CommandContext): vo
     clientAction(context, createBucket),
   );
   addSettingOptions(bucket, 'update', 'change the settings of a bucket')
-    .alias('set')
     .addHelpText(
       'after',
       '\nTo reset a setting to its default, leave the value empty, as in "--set ttl_ms=".',

@@ -1,8 +1,10 @@
 /** Tests `kindred repair` and `kindred divergence` against two scripted nodes. */
 
 import { PassThrough } from 'node:stream';
-import { Status as Code, createServer, type Server, ServerError } from 'nice-grpc';
+import { type CallContext, Status as Code, ServerError } from 'nice-grpc';
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest';
+import { addressee, rejectForwarding } from '../../../test/support/fakes/scripted-node.ts';
+import { ScriptedServer } from '../../../test/support/grpc/scripted-server.ts';
 import { DiagnosticServiceDefinition, MeasureDivergenceResponse } from '../../gen/kindred/v1/diagnostic.ts';
 import {
   LongRunning,
@@ -10,7 +12,7 @@ import {
   OperationServiceDefinition,
   type StartRepairRequest,
 } from '../../gen/kindred/v1/operation.ts';
-import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
+import { ProbeServiceDefinition, TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import { ClusterClient } from '../../toolkit/client/client.ts';
 import type { Terminal } from '../../toolkit/output/terminal.ts';
 import { CommandRun } from '../../toolkit/run-command.ts';
@@ -22,8 +24,17 @@ const watchFlags = { endpoint: [], timeout: '5s' };
 /** A node that simulates a repair and records the requests that it receives. */
 class ScriptedNode {
   readonly id: string;
-  readonly server: Server = createServer();
-  address = '';
+  readonly server = new ScriptedServer(
+    [
+      TopologyServiceDefinition,
+      ProbeServiceDefinition,
+      OperationServiceDefinition,
+      DiagnosticServiceDefinition,
+    ],
+    this.#forwardingScript(),
+  );
+  /** Whether n1 can forward calls to this node. */
+  isConnected = true;
   clusterId = 'c';
   started: StartRepairRequest[] = [];
   cancelled: string[] = [];
@@ -53,24 +64,27 @@ class ScriptedNode {
     });
   }
 
-  async listen(nodes: readonly ScriptedNode[]): Promise<void> {
-    this.server.add(TopologyServiceDefinition, {
+  get address(): string {
+    return this.server.address;
+  }
+
+  #forwardingScript(): object {
+    const handlerOf = (method: string) => (request: object, context: CallContext) => {
+      const node = this === n1 && addressee(context) === 'n2' ? n2 : this;
+      if (node !== this && !node.isConnected) rejectForwarding(context);
+      return node.#script()[method]?.(request as never);
+    };
+    return Object.fromEntries(Object.keys(this.#script()).map((method) => [method, handlerOf(method)]));
+  }
+
+  #script(): Record<string, (request: never) => Promise<object>> {
+    return {
       getTopology: async () => ({
-        topology: {
-          clusterId: this.clusterId,
-          // These scripted nodes can't forward calls, like the nodes of this release.
-          nodes: nodes.map(({ id, address }) => ({ id, address, version: '0.5.0' })),
-        },
+        topology: { clusterId: this.clusterId, nodes: [n1, n2].map(({ id, address }) => ({ id, address })) },
       }),
-      // biome-ignore lint/correctness/useYield: never called
-      async *watchTopology() {
-        throw new ServerError(Code.UNIMPLEMENTED, '');
-      },
-      locate: async () => ({}),
-      getPlacement: async () => ({}),
-    });
-    this.server.add(OperationServiceDefinition, {
-      startRepair: async (request) => {
+      getPlacement: async () => ({ nodes: [{ id: 'n2', identity: 2 }] }),
+      probe: async () => ({ identity: this.clusterId === 'c' ? 2 : 3 }),
+      startRepair: async (request: StartRepairRequest) => {
         this.started.push(request);
         if (this.running?.state === LongRunning_State.STATE_RUNNING) {
           const { dryRun, bucket } = this.scope;
@@ -85,12 +99,12 @@ class ScriptedNode {
         if (this.running?.state === LongRunning_State.STATE_RUNNING) this.running = this.#view(--this.polls);
         return { operation: this.running };
       },
-      listOperations: async ({ ownOnly }) => {
+      listOperations: async ({ ownOnly }: { ownOnly?: boolean }) => {
         if (this.scope.bucket === 'tenant' && ownOnly !== true)
           throw new ServerError(Code.PERMISSION_DENIED, 'lacks inspect:*');
         return { operations: this.running === undefined ? [] : [this.running] };
       },
-      cancelOperation: async ({ id }) => {
+      cancelOperation: async ({ id }: { id: string }) => {
         if (id === 'denied') throw new ServerError(Code.PERMISSION_DENIED, 'not yours');
         this.cancelled.push(id);
         if (this.running !== undefined) {
@@ -98,45 +112,29 @@ class ScriptedNode {
         }
         return { operation: this.running };
       },
-      startBarrier: () => {
-        throw new Error('not used in this test');
-      },
-      startDelete: () => {
-        throw new Error('not used in this test');
-      },
-      // biome-ignore lint/correctness/useYield: never called
-      async *watchOperation() {
-        throw new ServerError(Code.UNIMPLEMENTED, '');
-      },
-    });
-    this.server.add(DiagnosticServiceDefinition, {
-      inspectKey: async () => ({}),
-      getNodeStatus: async () => ({}),
-      getHotSpots: async () => ({}),
-      getClusterHealth: async () => ({}),
       measureDivergence: async () => {
         if (this.divergence === 'fails') throw new ServerError(Code.INTERNAL, 'no');
         return MeasureDivergenceResponse.create(this.divergence);
       },
-    });
-    this.address = `127.0.0.1:${await this.server.listen('127.0.0.1:0')}`;
+    };
   }
 }
 
-const n1 = new ScriptedNode('n1');
-const n2 = new ScriptedNode('n2');
+const n1: ScriptedNode = new ScriptedNode('n1');
+const n2: ScriptedNode = new ScriptedNode('n2');
 
 beforeAll(async () => {
-  for (const node of [n1, n2]) await node.listen([n1, n2]);
+  for (const { server } of [n1, n2]) await server.listen();
 });
-afterAll(async () => {
-  for (const { server } of [n1, n2]) await server.shutdown();
+afterAll(() => {
+  for (const { server } of [n1, n2]) server.close();
 });
 beforeEach(() => {
   for (const node of [n1, n2]) {
     Object.assign(node, { started: [], cancelled: [], polls: 0, running: undefined, divergence: {} });
     node.scope = { dryRun: false, bucket: '' };
     node.clusterId = 'c';
+    node.isConnected = true;
   }
 });
 
@@ -180,6 +178,7 @@ test('repair starts on every node, and prints how to follow it', async () => {
 
 test('repair starts nothing at an address that leads to another cluster', async () => {
   n2.clusterId = 'staging';
+  n2.isConnected = false;
   const { code, err } = await run('repair');
   expect([code, n1.started.length, n2.started.length]).toEqual([1, 1, 0]);
   expect(err).toContain(`n2: not started: ${n2.address} leads to a node of the cluster "staging"`);
@@ -257,7 +256,7 @@ test('an interrupt cancels only the repairs that the command started', async () 
   const client = new ClusterClient([n1.address], { timeoutMs: 30_000 });
   const { terminal, said } = terminalOf();
   const repairs: NodeRepair[] = [n1, n2].map((node) => ({
-    node: { id: node.id, address: node.address },
+    node: { id: node.id, address: node.address, via: n1.address },
     operation: node.running,
     attached: node === n2,
     error: undefined,
@@ -277,7 +276,7 @@ test('an interrupt reports a repair that it could not cancel', async () => {
   const client = new ClusterClient([n1.address], { timeoutMs: 30_000 });
   const { terminal, said } = terminalOf();
   const operation = LongRunning.create({ ...n1.running, id: 'denied' });
-  const repair = { node: { id: 'n1', address: n1.address }, operation, attached: false };
+  const repair = { node: { id: 'n1', address: n1.address, via: n1.address }, operation, attached: false };
   const code = await watchRepair(new CommandRun(client, watchFlags, terminal), [repair], AbortSignal.abort());
   client.close();
   expect([code, said.out]).toEqual([1, expect.stringContaining('not canceled: not yours')]);
@@ -310,7 +309,7 @@ test('fails for skipped peers and unknown nodes', async () => {
   const client = new ClusterClient([n1.address], { timeoutMs: 30_000 });
   const { terminal, said } = terminalOf();
   const skipped: NodeRepair = {
-    node: { id: 'n1', address: n1.address },
+    node: { id: 'n1', address: n1.address, via: n1.address },
     operation: n1.running,
     attached: false,
     error: undefined,

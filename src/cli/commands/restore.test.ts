@@ -15,8 +15,11 @@ import { ExportServiceDefinition } from '../../gen/kindred/v1/export.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import { WriteOutcome } from '../../gen/kindred/v1/types.ts';
 
-const { exportConfiguration, createBucket } = ClusterServiceDefinition.methods;
-const cluster = { ...ClusterServiceDefinition, methods: { exportConfiguration, createBucket } };
+const { exportConfiguration, createBucket, advanceRevisions } = ClusterServiceDefinition.methods;
+const cluster = {
+  ...ClusterServiceDefinition,
+  methods: { exportConfiguration, createBucket, advanceRevisions },
+};
 const { getAccess, changeAccess } = AccessServiceDefinition.methods;
 const access = { ...AccessServiceDefinition, methods: { getAccess, changeAccess } };
 const imports = { ...ExportServiceDefinition, methods: { import: ExportServiceDefinition.methods.import } };
@@ -49,6 +52,7 @@ beforeAll(async () => {
     exportConfiguration: async () => ({
       configuration: JSON.stringify({ members, buckets: present }),
     }),
+    advanceRevisions: async () => ({}),
     createBucket: async ({ name }: { name: string }) => {
       created.push(name);
       return {};

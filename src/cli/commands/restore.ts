@@ -17,17 +17,12 @@ import {
   rejectOtherPolicy,
   restoreCommand,
 } from '../../backup/restore-notes.ts';
-import {
-  advanceRevisions,
-  bucketImport,
-  createBucket,
-  hasCounter,
-  planBuckets,
-} from '../../backup/restore-run.ts';
+import { bucketImport, createBucket, hasCounter, planBuckets } from '../../backup/restore-run.ts';
 import type { SavedBackup, SavedBucket } from '../../backup/saved-backup.ts';
 import { grouped } from '../../core/failure.ts';
 import { copiesMax } from '../../core/layout/owner-class.ts';
 import { shellWord } from '../../core/shell-words.ts';
+import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import type { ClusterClient } from '../../toolkit/client/client.ts';
 import { CallFailure } from '../../toolkit/client/failure.ts';
 import { addConnectionOptions } from '../../toolkit/client/request-options.ts';
@@ -207,7 +202,7 @@ async function nextSteps(
       `the restore is incomplete. To fill the gaps in ${[...incomplete].join(', ')}, restore an earlier backup with --bucket NAME. Keys that were deleted since that backup may then reappear`,
     ];
   if (flags.repo === undefined || flags.bucket !== undefined) return [];
-  const saved = identitiesIn(backup.nodes ?? {});
+  const saved = identitiesIn(backup.nodes);
   const live = await nodeIdentities(client, backup.manifest.cluster).catch((error) => {
     // The restore has succeeded, and the advice is harmless if it doesn't apply.
     if (error instanceof CallFailure) return {};
@@ -247,10 +242,10 @@ async function prepare(
   // Advance the revision counter past the revisions that the source cluster used. Do this before creating the buckets, because
   // clients may acquire locks as soon as a bucket exists.
   const linearizable = planned.find(({ settings }) => settings['conflict_policy'] === 'linearizable');
-  if (linearizable !== undefined && !(await advanceRevisions(client, manifest, linearizable.name)))
-    note(
-      'this node runs release 0.2.0, so revisions and fencing tokens may repeat. Upgrade it, and restore again before clients connect',
-    );
+  if (linearizable !== undefined) {
+    const request = { bucket: linearizable.name, minRevision: manifest.recentRevision };
+    await client.mutate(ClusterServiceDefinition, 'advanceRevisions', request);
+  }
   const isOld = planned.some(({ exists }) => exists) && (await mayBeOld(client, manifest.begun));
   for (const one of planned) {
     if (!one.exists) await createBucket(client, one);
@@ -265,7 +260,7 @@ async function prepare(
 
 async function mayBeOld(client: ClusterClient, begun: string): Promise<boolean> {
   try {
-    return ((await clusterTimeMs(client)) ?? Date.now()) - Date.parse(begun) > dayMs;
+    return (await clusterTimeMs(client)) - Date.parse(begun) > dayMs;
   } catch (error) {
     if (error instanceof CallFailure) return true;
     throw error;

@@ -1,10 +1,12 @@
 /** Tests `kindred status` against scripted nodes. */
 
 import { PassThrough } from 'node:stream';
-import { Status as Code, createServer, type Server, ServerError } from 'nice-grpc';
+import { type CallContext, Status as Code, ServerError } from 'nice-grpc';
 import { afterAll, beforeAll, beforeEach, expect, test, vi } from 'vitest';
 import { waitForEveryNode } from '../../../test/support/fakes/patient-status.ts';
 import { holdTimers } from '../../../test/support/fakes/process-clock.ts';
+import { addressee } from '../../../test/support/fakes/scripted-node.ts';
+import { ScriptedServer } from '../../../test/support/grpc/scripted-server.ts';
 import { DiagnosticServiceDefinition } from '../../gen/kindred/v1/diagnostic.ts';
 import { Node, NodeState, TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import { ClusterClient } from '../../toolkit/client/client.ts';
@@ -15,66 +17,43 @@ const { NODE_STATE_UP: up, NODE_STATE_FAILED: failed } = NodeState;
 
 /** n1 and n2 see n3 as failed. n3 accepts requests, and fails them once `n3Hangs` resolves. */
 let n3Hangs: PromiseWithResolvers<void>;
-const servers: Server[] = [];
-const addresses: string[] = [];
 const gauges: Record<string, Record<string, number>> = {
   n1: { comparison_interval_ms: 0, 'warning:single-replica:locks': 1, 'warning:may-found-cluster:n1': 1 },
   n2: { comparison_interval_ms: 300, 'warning:single-replica:locks': 1, 'warning:of-a-later-release:n2': 1 },
 };
 
-async function listen(id: string): Promise<void> {
-  const server = createServer();
-  server.add(TopologyServiceDefinition, {
-    getTopology: async () => {
-      if (id === 'n3') {
-        await n3Hangs.promise;
-        throw new ServerError(Code.DEADLINE_EXCEEDED, 'Deadline exceeded');
-      }
-      const nodes = ['n1', 'n2', 'n3'].map((peer, index) =>
-        Node.create({
-          id: peer,
-          address: addresses[index] ?? '',
-          // These scripted nodes can't forward calls, like the nodes of this release.
-          version: '0.5.0',
-          state: peer === 'n3' ? failed : up,
-          stateReason: peer === 'n3' ? `both channels of ${id} are broken` : '',
-          clockSkew: { seconds: 0, nanos: 3_000_000 },
-          upSince: { seconds: peer === id ? 0 : 86_400, nanos: 0 },
-          phi: peer === 'n3' ? 9.5 : 0.004,
-        }),
-      );
-      return { topology: { clusterId: 'c', epoch: 1, hash: '', nodes } };
-    },
-    // biome-ignore lint/correctness/useYield: never called
-    async *watchTopology() {
-      throw new ServerError(Code.UNIMPLEMENTED, '');
-    },
-    locate: async () => ({}),
-    getPlacement: async () => ({}),
-  });
-  server.add(DiagnosticServiceDefinition, {
-    inspectKey: async () => ({}),
-    getHotSpots: async () => ({}),
-    getClusterHealth: async () => ({}),
-    getNodeStatus: async () => ({
-      gauges: gauges[id] ?? {},
-      alarms: [`n3 is failed: both channels of ${id} are broken`, `the disk of ${id} is slow`],
-    }),
-    measureDivergence: async () => ({}),
-  });
-  addresses.push(`127.0.0.1:${await server.listen('127.0.0.1:0')}`);
-  servers.push(server);
-}
-
-beforeAll(async () => {
-  for (const id of ['n1', 'n2', 'n3']) await listen(id);
+const server: ScriptedServer = new ScriptedServer([TopologyServiceDefinition, DiagnosticServiceDefinition], {
+  async getTopology(_: unknown, context: CallContext) {
+    const id = addressee(context);
+    if (id === 'n3') {
+      await n3Hangs.promise;
+      throw new ServerError(Code.DEADLINE_EXCEEDED, 'Deadline exceeded');
+    }
+    const nodes = ['n1', 'n2', 'n3'].map((peer) =>
+      Node.create({
+        id: peer,
+        address: peer === 'n3' ? '127.0.0.1:1' : server.address,
+        state: peer === 'n3' ? failed : up,
+        stateReason: peer === 'n3' ? `both channels of ${id} are broken` : '',
+        clockSkew: { seconds: 0, nanos: 3_000_000 },
+        upSince: { seconds: peer === id ? 0 : 86_400, nanos: 0 },
+        phi: peer === 'n3' ? 9.5 : 0.004,
+      }),
+    );
+    return { topology: { clusterId: 'c', epoch: 1, hash: '', nodes } };
+  },
+  async getNodeStatus(_: unknown, context: CallContext) {
+    const id = addressee(context);
+    const alarms = [`n3 is failed: both channels of ${id} are broken`, `the disk of ${id} is slow`];
+    return { gauges: gauges[id] ?? {}, alarms };
+  },
 });
+
+beforeAll(() => server.listen());
 beforeEach(() => {
   n3Hangs = Promise.withResolvers();
 });
-afterAll(() => {
-  for (const server of servers) server.forceShutdown();
-});
+afterAll(() => server.close());
 
 async function run(isTerminal: boolean, ...args: readonly string[]) {
   const said = { out: '', err: '' };
@@ -89,7 +68,7 @@ async function run(isTerminal: boolean, ...args: readonly string[]) {
     outIsTerminal: false,
     errIsTerminal: isTerminal,
     columns: 80,
-    environment: { KINDRED_ENDPOINT: addresses[0] ?? '' },
+    environment: { KINDRED_ENDPOINT: server.address },
   };
   return { code: await runKindred(args, terminal, { version: '1' }), ...said };
 }
@@ -97,10 +76,12 @@ async function run(isTerminal: boolean, ...args: readonly string[]) {
 test('prints one line for a failed peer with its observers, and shows which node it is waiting for', async () => {
   waitForEveryNode();
   const slowNotice = holdTimers(700);
-  using at = vi.spyOn(ClusterClient.prototype, 'at');
+  using through = vi.spyOn(ClusterClient.prototype, 'through');
   const status = run(true, 'status');
-  // Wait for the list of members, and for the reports of n1 and n2.
-  await expect.poll(() => at.mock.settledResults.filter(({ type }) => type === 'fulfilled')).toHaveLength(3);
+  // Wait for the reports of n1 and n2.
+  await expect
+    .poll(() => through.mock.settledResults.filter(({ type }) => type === 'fulfilled'))
+    .toHaveLength(2);
   slowNotice.fire();
   n3Hangs.resolve();
   const { code, out, err } = await status;

@@ -1,80 +1,30 @@
-import { PassThrough } from 'node:stream';
-import { Status as Code, createServer, ServerError } from 'nice-grpc';
+import { type CallContext, Status as Code, ServerError } from 'nice-grpc';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { DiagnosticServiceDefinition, GetHotSpotsResponse } from '../../gen/kindred/v1/diagnostic.ts';
+import { addressee, runCommandLine } from '../../../test/support/fakes/scripted-node.ts';
+import { ScriptedServer } from '../../../test/support/grpc/scripted-server.ts';
+import { DiagnosticServiceDefinition, type GetHotSpotsResponse } from '../../gen/kindred/v1/diagnostic.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
-import type { Terminal } from '../../toolkit/output/terminal.ts';
-import { runKindred } from '../program.ts';
 
-/** These scripted nodes can't forward calls, like the nodes of this release. */
-const version = '0.5.0';
+/** `spots` are a node's hot spots. Without them, the call fails. */
+type BusyNode = { spots?: Partial<GetHotSpotsResponse> | undefined };
 
-class BusyNode {
-  readonly id: string;
-  readonly server = createServer();
-  address = '';
-  /** The node's hot spots, or undefined to make the call fail. */
-  spots: Partial<GetHotSpotsResponse> | undefined;
-
-  constructor(id: string) {
-    this.id = id;
-  }
-}
-
-const first = new BusyNode('n1');
-const second = new BusyNode('n2');
-const nodes = [first, second];
-const unused = async () => {
-  throw new ServerError(Code.UNIMPLEMENTED, '');
-};
-
-beforeAll(async () => {
-  for (const node of nodes) {
-    node.server.add(TopologyServiceDefinition, {
-      getTopology: async () => ({
-        topology: { nodes: nodes.map(({ id, address }) => ({ id, address, version })) },
-      }),
-      // biome-ignore lint/correctness/useYield: never called
-      async *watchTopology() {
-        throw new ServerError(Code.UNIMPLEMENTED, '');
-      },
-      locate: unused,
-      getPlacement: unused,
-    });
-    node.server.add(DiagnosticServiceDefinition, {
-      inspectKey: unused,
-      getNodeStatus: unused,
-      measureDivergence: unused,
-      getClusterHealth: unused,
-      getHotSpots: async () => {
-        if (node.spots === undefined) throw new ServerError(Code.INTERNAL, 'no');
-        return GetHotSpotsResponse.create(node.spots);
-      },
-    });
-    node.address = `127.0.0.1:${await node.server.listen('127.0.0.1:0')}`;
-  }
+const first: BusyNode = {};
+const second: BusyNode = {};
+const server = new ScriptedServer([TopologyServiceDefinition, DiagnosticServiceDefinition], {
+  getTopology: async () => ({ topology: { nodes: [{ id: 'n1' }, { id: 'n2' }] } }),
+  getPlacement: async () => ({}),
+  async getHotSpots(_: unknown, context: CallContext) {
+    const { spots } = addressee(context) === 'n1' ? first : second;
+    if (spots === undefined) throw new ServerError(Code.INTERNAL, 'no');
+    return spots;
+  },
 });
-afterAll(async () => {
-  for (const { server } of nodes) await server.shutdown();
-});
+beforeAll(() => server.listen());
+afterAll(() => server.close());
 
 async function top(...args: string[]) {
-  const said = { out: '', err: '' };
-  const terminal: Terminal = {
-    stdin: new PassThrough(),
-    out: (text) => {
-      said.out += String(text);
-    },
-    err: (text) => {
-      said.err += text;
-    },
-    outIsTerminal: false,
-    errIsTerminal: false,
-    columns: 80,
-    environment: { KINDRED_ENDPOINT: first.address },
-  };
-  const exit = await runKindred(['top', ...args], terminal, { version: '1' });
-  return { exit, ...said };
+  const { code, out } = await runCommandLine(server.address, ['top', ...args], { columns: 80 });
+  return { exit: code, out };
 }
 
 const period = { seconds: 10, nanos: 0 };

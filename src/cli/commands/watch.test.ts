@@ -166,11 +166,8 @@ test('watch accepts a key or a prefix, and reports when no node is reachable', a
   expect((await run(['watch', 'a', '-e', '127.0.0.1:1'])).code).toBe(1);
 });
 
-test('--report-expiry fails if the node ignores it', async () => {
-  node.responses.watch = () => [{ resumeToken: bytes('first') }];
-  expect(await run(['watch', '--report-expiry'])).toMatchObject({
-    code: 1,
-    err: expect.stringContaining('upgrade it'),
-  });
+test('--report-expiry also asks for the current values', async () => {
+  node.responses.watch = () => [{ changes: [{ key: { key: bytes('a') } }] }];
+  expect((await run(['watch', '--report-expiry', '--count', '1'])).code).toBe(0);
   expect(node.asked.watches).toMatchObject([{ reportExpiry: true, includeCurrent: true }]);
 });

@@ -107,7 +107,6 @@ async function printMessages(
 ): Promise<void> {
   let left = run.flags.count ?? Number.POSITIVE_INFINITY;
   for await (const whole of messages) {
-    if (request.reportExpiry && !whole.reportExpiry) throw expiryUnsupported();
     const changes = whole.changes.slice(0, left);
     left -= changes.length;
     // If --count is reached partway through a message, keep the previous token so that a resumed watch gets the remaining changes.
@@ -146,11 +145,6 @@ function targetOf(keyText: string | undefined, flags: WatchFlags): WatchRequest[
   if (keyText === undefined) return { $case: 'range', value: rangeOf(flags) };
   if (flags.prefix !== undefined) throw new UsageError('KEY and --prefix cannot be used together');
   return { $case: 'key', value: keyOf(keyText, flags) };
-}
-
-function expiryUnsupported(): CallFailure {
-  const message = 'the node cannot report expiry; upgrade it to release 0.4.0 or later';
-  return new CallFailure({ message, code: 'UNIMPLEMENTED', outcome: 'not-a-write' });
 }
 
 function gapText(isCurrentReported: boolean): string {

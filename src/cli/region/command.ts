@@ -86,7 +86,7 @@ async function runBarrier(
     ...(await node.call(OperationServiceDefinition, 'startBarrier', request)),
   }));
   let now = operation as LongRunning;
-  const { id, startedAt } = now;
+  const { id } = now;
   for (let pollMs = pollMsMin; now.state === State.STATE_RUNNING; pollMs = Math.min(pollMsMax, 2 * pollMs)) {
     const { progress, detail } = now;
     run.progress.show(() => `${percentText(progress)}  ${detail}`);
@@ -102,9 +102,6 @@ async function runBarrier(
         run.note(`The barrier was not confirmed, so ${region} may lack writes.`);
       throw error;
     }
-    // Releases before 0.6.0 reuse IDs after a restart, so this may be another caller's barrier.
-    if (now.startedAt?.seconds !== startedAt?.seconds || now.startedAt?.nanos !== startedAt?.nanos)
-      return { ...now, state: State.STATE_FAILED, error: undefined, detail: `${now.nodeId} has restarted` };
   }
   return now;
 }

@@ -1,7 +1,6 @@
 /** An in-memory object store and a scripted cluster, for tests of backup repositories. */
 
 import { setImmediate } from 'node:timers/promises';
-import { memberIdentity } from '../../../src/admin/core/discovery.ts';
 import type { ListedBackup } from '../../../src/backup/core/chains.ts';
 import type { NodeIdentities } from '../../../src/backup/core/cluster-identity.ts';
 import type { BackupKey } from '../../../src/backup/repository/backup-key.ts';
@@ -19,8 +18,6 @@ import { backUpAndPrune, type RetentionOptions } from '../../../src/backup/repos
 import { entryOf } from '../../../src/backup/repository/record-entry.ts';
 import { Repository } from '../../../src/backup/repository/repository.ts';
 import { repositoryBackup } from '../../../src/backup/repository/repository-backup.ts';
-import { nodeId } from '../../../src/core/identity.ts';
-import { hash64 } from '../../../src/env/xxhash.ts';
 import { ExportedRecord, ExportResponse } from '../../../src/gen/kindred/v1/export.ts';
 import { CallFailure } from '../../../src/toolkit/client/failure.ts';
 import { CommandError } from '../../../src/toolkit/output/terminal.ts';
@@ -184,15 +181,6 @@ export class BackupWorld {
       Object.keys(this.nodes).map((node, at) => [node, 100 * this.writer + at]),
     );
     this.contents = Object.fromEntries(Object.keys(this.contents).map((name) => [name, {}]));
-  }
-
-  /** Makes a backup whose manifest has no identity, as release 0.5.0 does. */
-  async backUpWithoutIdentity(): Promise<void> {
-    this.nodes = { ...this.nodes, n1: memberIdentity(hash64, this.cluster, nodeId('n1'), this.writer) };
-    const { listed, manifest } = await this.backUp();
-    const { identity: _, ...older } = manifest;
-    await this.store.delete(listed.name);
-    await this.repository.writeManifest(listed.chain, older);
   }
 
   async restored(listed: ListedBackup, onLoss?: (text: string) => void): Promise<Contents> {

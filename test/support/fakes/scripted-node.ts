@@ -1,7 +1,7 @@
 /** A fake node for CLI tests that returns scripted responses and records its requests. */
 
 import { PassThrough } from 'node:stream';
-import { Status as Code, type Metadata } from 'nice-grpc';
+import { type CallContext, Status as Code, type Metadata } from 'nice-grpc';
 import { afterAll, beforeAll, beforeEach } from 'vitest';
 import { runKindred } from '../../../src/cli/program.ts';
 import {
@@ -40,6 +40,7 @@ import {
   ConsistencyLevel,
   Durability,
   type ErrorDetail,
+  ErrorReason,
   Handoff,
   MergedValue,
   Version,
@@ -50,6 +51,7 @@ import {
   WatchServiceDefinition,
   type WatchServiceImplementation,
 } from '../../../src/gen/kindred/v1/watch.ts';
+import { nodeHeader } from '../../../src/grpc-server/incoming-call.ts';
 import { reject, ScriptedServer } from '../grpc/scripted-server.ts';
 
 export const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
@@ -89,6 +91,16 @@ type Failure = (context: { trailer: Metadata }) => never;
 export function failureOf(code: Code, message: string, detail: Partial<ErrorDetail>): Failure {
   return (context) => reject(context, code, message, detail);
 }
+
+/** Returns the member that a call is for. A scripted endpoint is n1, and responds for the members to which it would forward calls. */
+export function addressee({ metadata }: Pick<CallContext, 'metadata'>): string {
+  return metadata.get(nodeHeader) ?? 'n1';
+}
+
+/** Fails a call as an endpoint does that can't reach the addressee. */
+export const rejectForwarding: Failure = failureOf(Code.UNAVAILABLE, 'the member cannot be reached', {
+  reason: ErrorReason.ERROR_REASON_REPLICA_FAILURE,
+});
 
 const usualResponses = {
   get: () => ({}),
@@ -303,7 +315,8 @@ const administration: Partial<DiagnosticServiceImplementation & BucketServiceImp
   async getHotSpots() {
     return {};
   },
-  async getNodeStatus() {
+  async getNodeStatus(_, context) {
+    if (addressee(context) === 'n2') rejectForwarding(context);
     return {
       node: undefined,
       gauges: { stored_bytes: 7, plain_ports: 1, certificate_days_left: 200, partitions_led: 12 },
