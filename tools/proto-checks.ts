@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { runCommand } from './command.ts';
 import type { Outcome } from './outcome.ts';
-import { untaggedReleases } from './releases.ts';
+import { previousCommit } from './releases.ts';
 
 /** Checks that `src/gen` matches the current output of `npm run generate`. */
 export function checkGeneratedCode(): Promise<Outcome> {
@@ -20,7 +20,7 @@ export function checkGeneratedCode(): Promise<Outcome> {
   });
 }
 
-/** Checks that `proto/` is compatible with every release and with the last commit on main. */
+/** Checks that `proto/` is compatible with the previous release and with the last commit on main. */
 export async function checkProtoCompatibility(): Promise<Outcome> {
   const bases = await comparedCommits();
   const compared: string[] = [];
@@ -36,9 +36,7 @@ export async function checkProtoCompatibility(): Promise<Outcome> {
 
 /** Returns the release and main commits that exist in this clone and contain `proto/`. */
 async function comparedCommits(): Promise<string[]> {
-  const candidates: string[] = [...untaggedReleases];
-  const release = await runCommand('git', ['describe', '--tags', '--abbrev=0', '--match', 'v[0-9]*']);
-  if (release.exitCode === 0) candidates.push(release.stdout.trim());
+  const candidates = [previousCommit];
   for (const name of ['origin/main', 'main']) {
     const commit = await runCommand('git', ['rev-parse', '--verify', '--quiet', `${name}^{commit}`]);
     if (commit.exitCode !== 0) continue;

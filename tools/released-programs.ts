@@ -1,17 +1,15 @@
 /**
- * Compiles the programs of earlier releases against a current client, to catch changes that break users' source code.
+ * Compiles the programs of the previous release against a current client, to catch changes that break users' source code.
  * Usage: node tools/released-programs.ts LANGUAGE. It requires the Git history and `clients/LANGUAGE/run/setup`.
  */
 import { copyFile, glob, symlink, writeFile } from 'node:fs/promises';
 import { delimiter, dirname, join } from 'node:path';
 import { root, runOrThrow } from './command.ts';
-import { extractFromRelease, releaseCommits, releases } from './releases.ts';
+import { extractFromRelease, previousCommit, previousRelease } from './releases.ts';
 
 interface Language {
   /** The programs, relative to the client's folder. A testee calls nearly the whole API. */
   readonly programs: readonly string[];
-  /** The client's benchmark program, which only the releases before 0.6.0 have. */
-  readonly benchmark?: string;
   /** Compiles the programs in `folder` against the current client in `client`, and rejects on errors. */
   compile(folder: string, client: string, programs: readonly string[]): Promise<void>;
 }
@@ -29,7 +27,6 @@ const languages: Readonly<Record<string, Language>> = {
   },
   python: {
     programs: ['examples', 'testee', 'tests/scripted_node.py'],
-    benchmark: 'bench',
     async compile(folder, client, programs) {
       const paths = programs.map((path) => join(folder, path));
       await runOrThrow('.venv/bin/mypy', ['--no-warn-unused-ignores', ...paths], { folder: client });
@@ -37,7 +34,6 @@ const languages: Readonly<Record<string, Language>> = {
   },
   go: {
     programs: ['examples', 'internal/testee'],
-    benchmark: 'internal/bench',
     async compile(folder, client) {
       const module = 'github.com/kindred-db/kindred/clients/go';
       for (const file of ['go.mod', 'go.sum']) await copyFile(join(client, file), join(folder, file));
@@ -59,7 +55,6 @@ const languages: Readonly<Record<string, Language>> = {
   },
   rust: {
     programs: ['examples', 'tests/test_server.rs', 'testee/src'],
-    benchmark: 'bench/src',
     async compile(folder, client, programs) {
       await copyFile(join(client, 'Cargo.lock'), join(folder, 'Cargo.lock'));
       await writeFile(join(folder, 'Cargo.toml'), cargoManifest(client, programs));
@@ -99,12 +94,9 @@ const name = process.argv[2] ?? '';
 const language = languages[name];
 if (language === undefined) throw new Error(`specify one of ${Object.keys(languages).join(', ')}`);
 const client = join('clients', name);
-for (const release of releases.slice(releases.indexOf('0.3.0'))) {
-  const programs = [...language.programs];
-  if (language.benchmark && releases.indexOf(release) < releases.indexOf('0.6.0'))
-    programs.push(language.benchmark);
-  const paths = programs.map((path) => join(client, path));
-  await using extracted = await extractFromRelease(releaseCommits[release], paths);
-  await language.compile(join(extracted.path, client), join(root, client), programs);
-  process.stdout.write(`The programs of release ${release} compile against the current ${name} client.\n`);
-}
+const paths = language.programs.map((path) => join(client, path));
+await using extracted = await extractFromRelease(previousCommit, paths);
+await language.compile(join(extracted.path, client), join(root, client), language.programs);
+process.stdout.write(
+  `The programs of release ${previousRelease} compile against the current ${name} client.\n`,
+);

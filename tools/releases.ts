@@ -1,4 +1,4 @@
-/** Checks out earlier releases from git history for compatibility tests. */
+/** Checks out a release from the Git history: the previous one for compatibility tests, or an older one to write its data. */
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { mkdir, mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises';
@@ -22,6 +22,8 @@ export type Release = keyof typeof releaseCommits;
 /** The only release whose nodes, clients and commands work with this one. The older ones only supply data and backups. */
 export const previousRelease = '0.8.0' satisfies Release;
 
+export const previousCommit: string = releaseCommits[previousRelease];
+
 /** The versions of all earlier releases, oldest first. */
 export const releases: readonly Release[] = Object.keys(releaseCommits) as Release[];
 
@@ -30,9 +32,6 @@ export const levelDbReleases: readonly Release[] = releases.slice(0, releases.in
 
 /** The releases that can run a machine with shards. */
 export const releasesWithShards: readonly Release[] = releases.slice(releases.indexOf('0.5.0'));
-
-/** The releases whose own tests run against the current server (see released-tests/main.ts). */
-export const releasesWithPortableTests: readonly Release[] = releases.slice(releases.indexOf('0.5.0'));
 
 /** The commits of all earlier releases, oldest first. */
 export const untaggedReleases: readonly string[] = Object.values(releaseCommits);

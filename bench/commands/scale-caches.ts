@@ -3,7 +3,7 @@
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { root, runOrThrow } from '../../tools/command.ts';
-import { releaseCommits } from '../../tools/releases.ts';
+import { previousCommit } from '../../tools/releases.ts';
 import { cacheUsage, hitRate, untilWarm } from '../profiling/cache-usage.ts';
 import { loadIntoPageCache } from '../profiling/page-cache.ts';
 import { peak, untilIdle, withMemory } from '../profiling/server-usage.ts';
@@ -43,31 +43,28 @@ const compactionSecondsMax = 1_800;
 const exportMsMax = 3_600_000;
 
 export function largeBudget(context: Context): Promise<void> {
-  return compareWithin(context, 1024, [['gets', 1.3]]);
+  return compareWithin(context, 1024, ['gets']);
 }
 
 export function smallBudget(context: Context): Promise<void> {
-  return compareWithin(context, smallBudgetMiB, [
-    ['gets', noSlowerShare],
-    ['puts', noSlowerShare],
-  ]);
+  return compareWithin(context, smallBudgetMiB, ['gets', 'puts']);
 }
 
-/** Compares this checkout with an earlier commit that has the same budget. The targets are relative to release 0.4.0. */
+/** Compares this checkout with an earlier commit that has the same budget. */
 async function compareWithin(
   context: Context,
   budgetMiB: number,
-  targets: readonly (readonly [kind: 'gets' | 'puts', timesMin: number])[],
+  kinds: readonly ('gets' | 'puts')[],
 ): Promise<void> {
   const { session, card, largest: keys, rounds, seconds } = context;
-  const { commit = releaseCommits['0.4.0'].slice(0, 8) } = context;
+  const { commit = previousCommit.slice(0, 8) } = context;
   const settings = [budgetSetting(budgetMiB)];
   const earlier = await open(context, keys, { settings, commit });
   const own = await open(context, keys, { settings });
   const [, whileWarming] = await withMemory(own.cluster, untilWarm(own.name, own.cluster));
   await untilWarm(earlier.name, earlier.cluster);
   const what = `${own.name}, ${whole(budgetMiB)} MiB`;
-  const measure = async (kind: 'gets' | 'puts', timesMin: number): Promise<Figures[]> => {
+  const measure = async (kind: 'gets' | 'puts'): Promise<Figures[]> => {
     const [putPercent, length] = kind === 'gets' ? [0, seconds / 4] : [100, seconds];
     for (const { program } of [own, earlier])
       await program.warmUp(session.directory, { bucket, keys, putPercent, seconds: seconds / 2 });
@@ -81,13 +78,13 @@ async function compareWithin(
       },
     );
     const { value, detail } = pairedRatioOf('perSecond', ours, theirs);
-    card.add(atLeast(`${kind} on ${what}: rate / ${commit}`, value, timesMin, detail));
+    card.add(atLeast(`${kind} on ${what}: rate / ${commit}`, value, noSlowerShare, detail));
     card.expectNoErrors(kind, [...ours, ...theirs]);
     return theirs;
   };
   const theirs: Figures[] = [];
   const measureAll = async (): Promise<void> => {
-    for (const target of targets) theirs.push(...(await measure(...target)));
+    for (const kind of kinds) theirs.push(...(await measure(kind)));
   };
   const samples = [...whileWarming, ...(await withMemory(own.cluster, measureAll()))[1]].flat();
   const { nodeMiB, residentMiB } = medianFigures(theirs);

@@ -3,7 +3,6 @@
 import { join } from 'node:path';
 import type { RealNode } from '../../test/support/clusters/real-cluster.ts';
 import { diskBytes } from '../../test/support/disk-bytes.ts';
-import { hashOf, levelDbReleases, releaseCommits } from '../../tools/releases.ts';
 import { createInjector } from '../faults/injector.ts';
 import { keyName } from '../load/request-template.ts';
 import { untilWarm } from '../profiling/cache-usage.ts';
@@ -100,7 +99,6 @@ async function openAll(context: RowContext, settings: readonly string[] = []): P
 async function rates(context: RowContext): Promise<void> {
   const { card, sizes, largest, rounds, seconds, commit } = context;
   const subjects = await openAll(context);
-  const isLevelDb = commit !== undefined && (await usesLevelDb(commit));
   for (const { program, keys } of subjects)
     await program.warmUp(context.session.directory, { bucket, keys, seconds: seconds / 4 });
   const medians: Figures[][] = [];
@@ -121,24 +119,13 @@ async function rates(context: RowContext): Promise<void> {
     const kept = ratioOf('perSecond', many, all[0]);
     if (sizes.length > 1)
       card.add(atLeast(`${what}: rate / ${subjects[0]?.name}`, kept.value, shareMin, kept.detail));
-    if (isLevelDb && kind === 'puts') {
-      const [rate, p99] = [ratioOf('perSecond', many, earlier), ratioOf('p99Ms', many, earlier)];
-      card.add(
-        atLeast(`${what}: rate / ${commit}`, rate.value, 1.5, rate.detail),
-        atMost(`${what}: p99 / ${commit}`, p99.value, 0.5, p99.detail),
-      );
-    } else if (earlier !== undefined) {
+    if (earlier !== undefined) {
       const { value, detail } = pairedRatioOf('perSecond', many, earlier);
       card.add(atLeast(`${what}: rate / ${commit}`, value, noSlowerShare, detail));
     }
     card.expectNoErrors(kind, all.flat());
   }
   card.chart = rateChart(context, medians.toReversed());
-}
-
-async function usesLevelDb(commit: string): Promise<boolean> {
-  const hash = await hashOf(commit);
-  return levelDbReleases.some((release) => releaseCommits[release] === hash);
 }
 
 function rateChart({ sizes, nodes, largest }: RowContext, getsAndPuts: readonly Figures[][]): Chart {

@@ -21,7 +21,7 @@ export async function compareFailover(
   card: Scorecard,
   options: FailoverOptions,
 ): Promise<void> {
-  // Few callers run transactions, which would otherwise saturate release 0.6.0 on a small machine.
+  // Few callers run transactions, which would otherwise saturate a small machine.
   const operations = [
     'put',
     'put',

@@ -15,7 +15,7 @@ export class WorkProbes {
   readonly nodeFlag: string;
   readonly #directory: string;
 
-  /** `directory` is the cluster's directory, and `checkout` must be release 0.5.0 or later. */
+  /** `directory` is the cluster's directory, and `checkout` must be the previous release or later. */
   constructor(directory: string, checkout: string = root) {
     this.#directory = join(directory, 'probes');
     mkdirSync(this.#directory, { recursive: true });

@@ -3,7 +3,6 @@
  * from the Unix socket `<in>/<pid>`. A machine's main process isn't a member, so it doesn't listen.
  */
 
-import { existsSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { isMainThread } from 'node:worker_threads';
@@ -35,16 +34,10 @@ if (isMainThread) {
   const countSync = (_: unknown, isSynced: boolean): void => {
     if (isSynced) counts.fsyncs++;
   };
-  const [thread, logFile] = [
-    'storage/engines/rocksdb/storage-thread.ts',
-    'storage/engines/rocksdb/log-file.ts',
-  ];
-  await observe([thread, 'StorageThread', 'write'], countSync);
-  // Releases up to 0.7.0 have no front log.
-  if (existsSync(join(checkout, 'src', logFile))) {
-    await observe([thread, 'StorageThread', 'apply'], countSync);
-    await observe([logFile, 'DiskLogFile', 'write'], () => counts.fsyncs++);
-  }
+  const engine = 'storage/engines/rocksdb';
+  for (const method of ['write', 'apply'])
+    await observe([`${engine}/storage-thread.ts`, 'StorageThread', method], countSync);
+  await observe([`${engine}/log-file.ts`, 'DiskLogFile', 'write'], () => counts.fsyncs++);
   await observe(['membership/peers.ts', 'Peers', 'start'], () => {
     const server = createServer((socket) => socket.end(JSON.stringify(counts)));
     server.listen(join(directory, String(process.pid))).unref();

@@ -27,7 +27,7 @@ export interface CampaignOptions {
   readonly clients?: number;
   /** Makes each node a machine with this many shards. Only `upgrade`, `empty-disk`, `endurance` and `kill` support it. */
   readonly shards?: number;
-  /** The release that an upgrade starts from. */
+  /** The release that founds the cluster in `upgrade`. */
   readonly from?: Release;
   readonly seed: number;
   /** Holds the run's files, and records the processes to kill when the run ends. */

@@ -9,7 +9,7 @@ import { linearizableKeys } from '../checkers/linearizable-keys.ts';
 import { type RestingNode, resourcesAtRest } from '../checkers/resources-at-rest.ts';
 import { clusterId, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
-import { WorkloadClient, type WorkloadClientDependencies } from '../workload/client.ts';
+import { type Profile, WorkloadClient, type WorkloadClientDependencies } from '../workload/client.ts';
 import type { ClientTransport } from '../workload/client-transport.ts';
 import { finalReads } from '../workload/final-reads.ts';
 import { GrpcTransport } from '../workload/grpc-transport.ts';
@@ -47,8 +47,6 @@ export interface ChaosLoadOptions {
    * True if the node array changes, which moves keys. The array is then reread for each round and at the end. Defaults to false.
    */
   readonly membersChange?: boolean;
-  /** See `ClientPlan.hasOlderNodes`. */
-  readonly hasOlderNodes?: boolean;
   /** True if the cluster has the workload's linearizable bucket and clients should use it. */
   readonly linearizable?: boolean;
 }
@@ -111,8 +109,8 @@ export class ChaosLoad {
     return this.#recorder.keys().length;
   }
 
-  /** Waits for the previous round's clients to finish, then starts new ones. */
-  async startRound(round: number): Promise<void> {
+  /** Waits for the previous round's clients to finish, then starts new ones, except those with a profile in `without`. */
+  async startRound(round: number, without: readonly Profile[] = []): Promise<void> {
     await this.stop();
     // Share connections. Otherwise a node failure would cause a reconnect storm that slows down the node's restart.
     const sets = Array.from({ length: connectionSets }, () => this.#connections());
@@ -122,14 +120,12 @@ export class ChaosLoad {
       recorder: this.#recorder,
       transports: sets[index % connectionSets] as readonly ClientTransport[],
     });
-    const { random, pauseMs, linearizable, hasOlderNodes } = this.#options;
+    const { random, pauseMs, linearizable } = this.#options;
     const plans = [
       ...roundClients(round, random, pauseMs),
       ...(linearizable ? linearizers(round, random) : []),
-    ];
-    this.#clients = plans.map(
-      (plan, index) => new WorkloadClient({ ...plan, hasOlderNodes }, dependencies(index)),
-    );
+    ].filter(({ profile }) => !without.includes(profile));
+    this.#clients = plans.map((plan, index) => new WorkloadClient(plan, dependencies(index)));
     this.#running = Promise.all(this.#clients.map((client) => client.run().catch(this.#noteSenseless)));
   }
 
@@ -283,8 +279,6 @@ export class ChaosLoad {
           bucket,
           key,
           conflictPolicy,
-          // The storage format for linearizable buckets includes CRDT support, so a deletion may have to read a quorum first.
-          mayBeCounter: this.#options.linearizable === true,
           currentReplicas: primaries,
           formerReplicas,
           attempts,

@@ -76,7 +76,6 @@ test('moves a cluster from open to enforced access, and rejects changes that wou
   expect((await run('token list', ops)).out).toMatch(/^[0-9a-f]{12} +app .* never$/m);
   expect((await run('status', ops)).out).toContain('n3');
 
-  // Permissions use a newer storage format than CRDTs, so CRDT updates must still work.
   expect((await run('update visits --count 1', ops)).code).toBe(0);
 
   const [, id] = ops.split('_');

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { root } from '../../tools/command.ts';
-import { checkoutOfRelease, releaseCommits } from '../../tools/releases.ts';
+import { checkoutOfRelease, previousCommit } from '../../tools/releases.ts';
 import { quickFlags, RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
 import { runCommandLine } from '../support/fakes/scripted-node.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
@@ -34,7 +34,7 @@ test.for(['lsm', 'btree'] as const)(
   'a bank on %s keeps its total through an upgrade, a crash of all nodes, a replacement and a restore',
   { tags: 'slow' },
   async (engine) => {
-    const checkout = await checkoutOfRelease(releaseCommits['0.6.0']);
+    const checkout = await checkoutOfRelease(previousCommit);
     await using cluster = await RealCluster.start({
       engine,
       checkout,
@@ -56,7 +56,7 @@ test.for(['lsm', 'btree'] as const)(
     };
 
     for (const number of [0, 1, 2]) {
-      expect(await journaledBy(members)).toBe(0);
+      await usesJournal();
       await replaceProgram(cluster, number, root, ignore);
     }
     await usesJournal();

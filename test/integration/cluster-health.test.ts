@@ -5,7 +5,6 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { MemberCounters, MemberHealth } from '../../src/gen/kindred/v1/diagnostic.ts';
 import { NodeState } from '../../src/gen/kindred/v1/topology.ts';
 import { BlindWrite, ConflictMode, ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import { checkoutOfRelease, releaseCommits } from '../../tools/releases.ts';
 import { quickFlags, RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
 import { patientDetectorFlags } from '../support/clusters/tolerant-settings.ts';
 
@@ -150,39 +149,4 @@ test('a dead member raises an alarm, and its hints are counted when stored and r
   n4.start();
   await expect.poll(() => hintsForN4('hintsReplayed'), patiently).toBeGreaterThan(0);
   await expect.poll(() => hintsForN4('hintsStored'), patiently).toBeGreaterThanOrEqual(failed);
-});
-
-/** The earlier release on n2 may start late, and couldn't read the storage format of a cluster that n1 has founded. */
-const mixedOptions = {
-  nodes: 2,
-  engine: 'memory',
-  flags: quickFlags,
-  of: (id: string) => ({ flags: id === 'n1' ? ['--set', 'initial_cluster_state=existing'] : [] }),
-} as const;
-
-test('a member on release 0.2.0 gets a clear error, and keeps serving requests', slow, async () => {
-  await using mixed = await RealCluster.plan(mixedOptions);
-  const [current, earlier] = mixed.nodes as [RealNode, RealNode];
-  earlier.runsFrom(await checkoutOfRelease(releaseCommits['0.2.0']));
-  for (const node of mixed.nodes) node.start();
-  await mixed.ready();
-  await expect
-    .poll(async () => (await current.diagnostics.getClusterHealth({})).members[1]?.error, patiently)
-    .toMatchObject({ code: status.UNIMPLEMENTED, message: expect.stringContaining('upgrade n2') });
-  await current.keyValue.put({ key: keyOf('k'), value: {}, options: atAll });
-  expect(earlier.log + current.log).not.toMatch(/malformed|invalid frame/);
-});
-
-test('a member on release 0.3.0 reports its health without a history or bucket usage', slow, async () => {
-  await using mixed = await RealCluster.plan(mixedOptions);
-  const [current, earlier] = mixed.nodes as [RealNode, RealNode];
-  earlier.runsFrom(await checkoutOfRelease(releaseCommits['0.3.0']));
-  for (const node of mixed.nodes) node.start();
-  await mixed.ready();
-  await expect
-    .poll(async () => (await current.diagnostics.getClusterHealth(everything)).members, patiently)
-    .toMatchObject([
-      { bucketUsage: { samples: [{ bucket: 'default' }] } },
-      { error: undefined, history: undefined, bucketUsage: undefined },
-    ]);
 });

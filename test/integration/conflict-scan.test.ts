@@ -9,12 +9,7 @@ import {
   type ScanResponse,
 } from '../../src/gen/kindred/v1/kv.ts';
 import { BlindWrite, ConflictMode, ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import {
-  type LocalNode,
-  type LocalNodes,
-  quickGossip,
-  startLocalNodes,
-} from '../support/clusters/local-nodes.ts';
+import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 
 type Request = Parameters<KeyValueServiceClient['scan']>[0];
 
@@ -48,7 +43,7 @@ beforeAll(async () => {
     { name: 'last', conflict_policy: 'last-write-wins' },
     { name: 'locks', conflict_policy: 'linearizable' },
   ];
-  cluster = await startLocalNodes(3, { buckets, gossip: quickGossip });
+  cluster = await startLocalNodes(3, { buckets });
   for (const name of ['a/1', 'a/2', 'b/1', 'resolved']) {
     await addSibling(keyOf(name), 'red');
     await addSibling(keyOf(name), 'blue');

@@ -4,12 +4,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { BlindWrite } from '../../src/gen/kindred/v1/types.ts';
-import {
-  type LocalNode,
-  type LocalNodes,
-  quickGossip,
-  startLocalNodes,
-} from '../support/clusters/local-nodes.ts';
+import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import { until } from '../support/clusters/real-cluster.ts';
 import { type CommandResult, runCommandLine } from '../support/fakes/scripted-node.ts';
 
@@ -22,7 +17,7 @@ let cluster: LocalNodes;
 let node: LocalNode;
 
 beforeAll(async () => {
-  cluster = await startLocalNodes(3, { buckets, gossip: quickGossip });
+  cluster = await startLocalNodes(3, { buckets });
   node = cluster.nodes[0] as LocalNode;
 });
 

@@ -4,6 +4,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { afterEach, expect, test } from 'vitest';
+import { softwareVersion } from '../../src/config/software-version.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import type { Hello } from '../../src/gen/kindred/peer/v1/peer.ts';
 import { Heartbeat } from '../../src/membership/liveness/heartbeat.ts';
@@ -38,7 +39,7 @@ function watch(port: number): { link: PeerLink; liveness: AccrualLiveness } {
     nodeId: 'n1',
     replicaId: 1,
     configuration: '{}',
-    softwareVersion: '0.1.0',
+    softwareVersion,
     generation: 1,
     openedAtMark: 0,
     formerReplicaId: 0,

@@ -3,10 +3,9 @@
  * operator waits only for what the guide names. The other procedures run under load in these tests:
  *
  * - TLS: `securing.test.ts`
- * - The migration to RocksDB: `migration.test.ts`
  * - Failovers and a lost region: `regions-page.test.ts`
  * - Full disks: `disk-recovery.test.ts`
- * - The upgrades from older releases: `survival.test.ts`
+ * - The upgrades of clusters with shards or an old storage format: `survival.test.ts`
  * - The Helm chart: `test/containers/scenarios`
  *
  * @module-tag slow
@@ -16,7 +15,7 @@ import { cpSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { root } from '../../tools/command.ts';
-import { checkoutOfRelease, type Release, releaseCommits, releases } from '../../tools/releases.ts';
+import { checkoutOfRelease, previousCommit } from '../../tools/releases.ts';
 import { Guide } from '../hosts/guide.ts';
 import { program } from '../support/clusters/program.ts';
 import { RealCluster, type RealClusterOptions, type RealNode } from '../support/clusters/real-cluster.ts';
@@ -49,7 +48,7 @@ let hasFailed = false;
 const endpoints = (): string[] => [...members.values()].map(({ address }) => address);
 
 beforeAll(async () => {
-  released = await checkoutOfRelease(releaseCommits[releases.at(-1) as Release]);
+  released = await checkoutOfRelease(previousCommit);
   cluster = resources.use(await RealCluster.start({ ...options, checkout: released }));
   for (const node of cluster.nodes) members.set(node.id, node);
   shell = resources.adopt(new Shell({ KINDRED_ENDPOINT: endpoints().join(), NO_COLOR: '1' }), (own) =>

@@ -1,14 +1,15 @@
-/** Real processes: a 0.2.0 cluster upgrades node by node, gains a second region under load, and then loses its first. */
+/** Real processes: a cluster of the previous release upgrades node by node, gains a second region under load, and then loses its first. */
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, onTestFinished, test } from 'vitest';
 import { root } from '../../tools/command.ts';
-import { checkoutOfRelease, releaseCommits } from '../../tools/releases.ts';
+import { checkoutOfRelease, previousCommit } from '../../tools/releases.ts';
 import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import { runCommandLine } from '../support/fakes/scripted-node.ts';
 import { Loops } from '../support/loops.ts';
+import { replaceProgram } from '../survival/upgrade.ts';
 
 const buckets = ['carts', 'locks'];
 
@@ -76,24 +77,16 @@ class Load {
   }
 }
 
-async function restart(cluster: RealCluster, node: RealNode, checkout: string): Promise<void> {
-  expect(await node.kill('SIGTERM')).toBe(0);
-  node.runsFrom(checkout);
-  node.start();
-  await cluster.ready();
-}
-
 function hasLargeValue({ data }: RealNode, text: string): boolean {
-  const folder = join(data, 'values');
+  const folder = join(data, 'rocksdb/values');
   return readdirSync(folder).some((name) => readFileSync(join(folder, name)).includes(text));
 }
 
-test('a 0.2.0 cluster upgrades, gains a region under load, and survives the loss of its first region', {
+test('a cluster of the previous release upgrades, gains a region under load, and survives the loss of its first region', {
   tags: 'slow',
 }, async () => {
-  const released = await checkoutOfRelease(releaseCommits['0.2.0']);
   await using cluster = await RealCluster.start({
-    checkout: released,
+    checkout: await checkoutOfRelease(previousCommit),
     flags: quickFlags,
     buckets: [{ name: 'carts' }, { name: 'files' }, { name: 'locks', conflict_policy: 'linearizable' }],
   });
@@ -104,29 +97,16 @@ test('a 0.2.0 cluster upgrades, gains a region under load, and survives the loss
   await n1.keyValue.put({ key: large, value: { data: Buffer.alloc(8_192, 'secret') } });
   await load.progress();
 
-  await restart(cluster, n1, root);
-  await restart(cluster, n2, root);
-  await expectRejection(n1, 'cluster plan --name-region eu', 'n3 runs 0.1.0, which does not support regions');
-  await restart(cluster, n3, root);
-  // Upgrading all nodes doesn't raise the storage format.
-  await restart(cluster, n3, released);
-  await restart(cluster, n3, root);
+  for (const number of cluster.nodes.keys()) await replaceProgram(cluster, number, root, () => {});
   await change(n1, '--name-region eu');
   await load.progress();
-  expect(await n3.kill('SIGTERM')).toBe(0);
-  n3.runsFrom(released);
-  n3.start();
-  expect([await n3.exited, n3.log]).toEqual([3, expect.stringContaining('has storage format 10')]);
-  n3.runsFrom(root);
-  n3.start();
-  await cluster.ready();
 
   for (const id of ['u1', 'u2', 'u3']) await cluster.join(n1, id, 'us');
   const u1 = cluster.node('u1');
   await change(n1, '--add u1,u2,u3 --copies *:eu=3,us=3 --level local-quorum');
   await load.progress();
   expect([n1, n2, n3].map((node) => hasLargeValue(node, 'secret'))).toEqual([true, true, true]);
-  expect((await run(u1, 'bucket set files --copies us=3 --watch')).code).toBe(0);
+  expect((await run(u1, 'bucket update files --copies us=3 --watch')).code).toBe(0);
   expect([n1, n2, n3].map((node) => hasLargeValue(node, 'secret'))).toEqual([false, false, false]);
 
   await load.stop();

@@ -1,5 +1,5 @@
 /**
- * Runs the clients and the CLI of release 0.4.0, which has no shards, against three machines of two shards.
+ * Runs the clients and the CLI of the previous release against three machines of two shards.
  *
  * @module-tag slow
  */
@@ -10,10 +10,9 @@ import { missingFor } from '../../clients/conformance/languages.ts';
 import type { JsonObject } from '../../clients/conformance/template.ts';
 import { Testee } from '../../clients/conformance/testee.ts';
 import { root, runCommand, runOrThrow } from '../../tools/command.ts';
-import { checkoutOfRelease, extractFromRelease, releaseCommits } from '../../tools/releases.ts';
+import { checkoutOfRelease, extractFromRelease, previousCommit } from '../../tools/releases.ts';
 import { quickFlags, RealCluster } from '../support/clusters/real-cluster.ts';
 
-const commit = releaseCommits['0.4.0'];
 const buckets = [
   { name: 'default' },
   { name: 'single', replication: 1 },
@@ -49,7 +48,7 @@ test.for(['typescript', 'go', 'python'] as const)(
   async (language, { skip }) => {
     const missing = await missingFor(language);
     if (missing !== undefined) skip(missing);
-    await using extracted = await extractFromRelease(commit, [`clients/${language}`]);
+    await using extracted = await extractFromRelease(previousCommit, [`clients/${language}`]);
     const folder = join(extracted.path, 'clients', language);
     const [command = '', ...flags] = await commands[language](folder);
     const { testee } = await Testee.start(command, flags, folder);
@@ -99,8 +98,8 @@ test.for(['typescript', 'go', 'python'] as const)(
   },
 );
 
-test('the CLI reads, writes, backs up and reports the cluster, and lists the shards as nodes', async () => {
-  const program = join(await checkoutOfRelease(commit), 'src/main.ts');
+test('the CLI reads, writes, backs up and reports the cluster', async () => {
+  const program = join(await checkoutOfRelease(previousCommit), 'src/main.ts');
   const kindred = async (...args: string[]): Promise<string> => {
     const all = [program, ...args, '--endpoint', cluster.node(0).address];
     const { exitCode, stdout, output } = await runCommand(process.execPath, all, {

@@ -1,15 +1,15 @@
 /**
- * Every command and flag of an earlier release still exists.
+ * Every command and flag of the previous release still exists.
  *
  * @module-tag slow
  */
 
 import { join } from 'node:path';
-import { beforeAll, expect, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { root, runCommand } from '../../tools/command.ts';
-import { checkoutOfRelease, releaseCommits } from '../../tools/releases.ts';
+import { checkoutOfRelease, previousCommit } from '../../tools/releases.ts';
 
-/** Each release builds its program differently, but all of them end by calling `parseAsync`. */
+/** The releases may build their programs differently, but both end by calling `parseAsync`. */
 const printNames = `
   import { Command } from 'commander';
   const namesOf = (command, path) => [
@@ -31,16 +31,8 @@ async function namesIn(checkout: string): Promise<string[]> {
   return JSON.parse(stdout) as string[];
 }
 
-let current: string[];
-beforeAll(async () => {
-  current = await namesIn(root);
+test('the commands and flags of the previous release still exist', async () => {
+  const [current, released] = [await namesIn(root), await namesIn(await checkoutOfRelease(previousCommit))];
+  expect(released).toContain('kindred put --ttl');
+  expect(released.filter((name) => !current.includes(name))).toEqual([]);
 });
-
-test.for(Object.entries(releaseCommits))(
-  'the commands and flags of release %s still exist',
-  async ([, commit]) => {
-    const released = await namesIn(await checkoutOfRelease(commit));
-    expect(released).toContain('kindred put --ttl');
-    expect(released.filter((name) => !current.includes(name))).toEqual([]);
-  },
-);

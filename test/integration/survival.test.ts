@@ -6,7 +6,7 @@
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
-import { releases, releasesWithShards } from '../../tools/releases.ts';
+import { previousRelease } from '../../tools/releases.ts';
 import {
   atLeast,
   atMost,
@@ -49,14 +49,16 @@ test.each(small.map(([campaign, size]) => [campaign.name, campaign, size] as con
   (_name, campaign, size) => expectCorrect(campaign, { ...size, nodes: 3 }),
 );
 
-test.each(releases)('upgrade from %s, with three nodes', { tags: 'slow' }, (from) =>
-  expectCorrect(upgrade, { seconds: 0, keys: 0, nodes: 3, from }),
+test.each([
+  ['a new cluster', previousRelease, 1],
+  ['a cluster that is still in format 1, on LevelDB', '0.1.0', 1],
+  ['machines of two shards', previousRelease, 2],
+] as const)('upgrade of %s, with three nodes', { tags: 'slow' }, (_name, from, shards) =>
+  expectCorrect(upgrade, { seconds: 0, keys: 0, nodes: 3, from, shards }),
 );
 
-test.each(releasesWithShards)(
-  'upgrade from %s, with three machines of two shards',
-  { tags: ['slow', 'scale'] },
-  (from) => expectCorrect(upgrade, { seconds: 0, keys: 0, nodes: 3, shards: 2, from }),
+test('upgrade of machines that are still in format 13', { tags: ['slow', 'scale'] }, () =>
+  expectCorrect(upgrade, { seconds: 0, keys: 0, nodes: 3, from: '0.5.0', shards: 2 }),
 );
 
 testWithAndWithoutShards('empty-disk, with three nodes and few keys', { tags: 'slow' }, (shards) =>

@@ -9,7 +9,7 @@ import { createClient, Metadata } from 'nice-grpc';
 import { expect, test } from 'vitest';
 import { AccessMode, AccessServiceDefinition, Verb } from '../../src/gen/kindred/v1/access.ts';
 import { root } from '../../tools/command.ts';
-import { checkoutOfRelease, releaseCommits } from '../../tools/releases.ts';
+import { checkoutOfRelease, previousCommit } from '../../tools/releases.ts';
 import { valuesOf } from '../simulation/scenarios/harness/requests.ts';
 import { quickFlags, RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
 import { retryingClient } from '../support/grpc/retrying-client.ts';
@@ -42,7 +42,7 @@ async function signIn(node: RealNode, name: string, bytesPerSecond = 0): Promise
 test('identities have their own request IDs, and a retry counts once across releases and tokens', async () => {
   await using cluster = await RealCluster.start({
     ...options,
-    checkout: await checkoutOfRelease(releaseCommits['0.4.0']),
+    checkout: await checkoutOfRelease(previousCommit),
   });
   const node = cluster.node(0);
   const [upgraded, released] = [retryingClient(node), retryingClient(cluster.node(1))];
@@ -53,22 +53,16 @@ test('identities have their own request IDs, and a retry counts once across rele
     ...withId(id),
   });
   await released.transact(order('ann', 1), ann);
-  const upgrade = async (old: RealNode): Promise<void> => {
-    await old.kill('SIGTERM');
-    old.runsFrom(root);
-    old.start();
-    await cluster.ready();
-  };
-  await upgrade(node);
+  await node.kill('SIGTERM');
+  node.runsFrom(root);
+  node.start();
+  await cluster.ready();
 
   const replayed = { applied: true, replayed: true };
   expect(await upgraded.transact(order('ann', 1), ann)).toMatchObject(replayed);
   await upgraded.transact(order('ann', 2), ann);
   expect(await released.transact(order('ann', 2), ann)).toMatchObject(replayed);
 
-  // A 0.4.0 node would reject the retry of a second transaction with this ID, although it was applied.
-  await expect(upgraded.transact(order('ben', 2), ben)).rejects.toThrow('already used');
-  await upgrade(cluster.node(1));
   for (const id of [1, 2]) await upgraded.transact(order('ben', id), ben);
   const rotated = await signIn(node, 'ben');
   expect(await upgraded.transact(order('ben', 2), rotated)).toMatchObject(replayed);

@@ -7,8 +7,6 @@
 import { createClient } from 'nice-grpc';
 import { expect, test } from 'vitest';
 import { ExportServiceDefinition } from '../../src/gen/kindred/v1/export.ts';
-import { root } from '../../tools/command.ts';
-import { checkoutOfRelease, releaseCommits } from '../../tools/releases.ts';
 import { collect, increment, names, textOf, valuesOf } from '../simulation/scenarios/harness/requests.ts';
 import { quickFlags, RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
 import { retryingClient } from '../support/grpc/retrying-client.ts';
@@ -64,42 +62,4 @@ test('the keys of a killed coordinator become writable, and each of its transfer
 
   for (const request of requests) expect((await survivor.transact(request)).applied).toBe(true);
   expect(await balances(cluster.node(2))).toEqual([79, 21]);
-});
-
-test('an older member prevents transactions, and a rollback works until the first one', async () => {
-  const released = await checkoutOfRelease(releaseCommits['0.3.0']);
-  await using cluster = await RealCluster.start({
-    ...options,
-    nodes: 2,
-    buckets: [{ ...bank, replication: 2 }],
-    checkout: released,
-  });
-  const [first, second] = [cluster.node(0), cluster.node(1)];
-  const restart = async (checkout: string, ...nodes: RealNode[]): Promise<void> => {
-    for (const node of nodes) {
-      await node.kill('SIGTERM');
-      node.runsFrom(checkout);
-      node.start();
-    }
-    await cluster.ready();
-  };
-  const deposit = () => retryingClient(first).transact({ mutations: [add('ben', 5)] });
-  await retryingClient(first).update({ key: key('ann'), changes: increment() });
-
-  await restart(root, first);
-  await expect(deposit()).rejects.toThrow(/FAILED_PRECONDITION.*n2 runs an older release/);
-  expect(await balances(first)).toEqual([1, 0]);
-
-  // Neither the rejected transaction nor a consistent read may upgrade the storage format.
-  await restart(root, second);
-  expect(await balances(first)).toEqual([1, 0]);
-  await restart(released, first);
-  expect(valuesOf(await retryingClient(first).get({ key: key('ann') }))).toEqual(['1']);
-
-  await restart(root, first);
-  expect((await deposit()).applied).toBe(true);
-  await first.kill('SIGTERM');
-  first.runsFrom(released);
-  first.start();
-  expect([await first.exited, first.log]).toEqual([3, expect.stringContaining('has storage format 11')]);
 });

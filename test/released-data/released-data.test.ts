@@ -37,7 +37,8 @@ test.for(samples)('the data of release %s opens on %s', async ([release, engine]
   // An unpacked directory is a copy, and copies don't vote until the cluster is recovered.
   if (release !== '0.1.0') await first!.cluster.recoverCluster({ confirm: 'kindred' });
 
-  const options = release === '0.1.0' ? { consistency: ConsistencyLevel.CONSISTENCY_LEVEL_ALL } : {};
+  const all = { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_ALL } as const;
+  const options = release === '0.1.0' ? { strength: all } : {};
   for (const client of cluster.nodes.map(retryingClient)) {
     const check = async ({ key, response }: Sample['reads'][number]): Promise<void> => {
       const { context, report, ...expected } = response;
@@ -93,16 +94,27 @@ test.for(samples.filter(([release]) => release !== '0.1.0'))(
             60,
           );
       }
-      if (saved(sample, 'default/reset') === undefined) continue;
-      await checkResets(client);
+      if (saved(sample, 'default/reset') !== undefined) await checkResets(client);
+
+      const { key, response } = sample.reads[0]!;
+      await client.put({ key, value: text('mistake') });
+      const rewind = await run(
+        'rewind',
+        ...source,
+        '--prefix',
+        `${Buffer.from(key.key)}`,
+        '--confirm',
+        'default',
+      );
+      expect(rewind.code, rewind.err).toBe(0);
+      expect(valuesOf(await client.get({ key }))).toEqual(valuesOf(response));
+
       if (source[0] !== '--repo') continue;
-      // The repository records its cluster, so another one must take it over first.
-      const [label = 'no label'] =
-        /kindred\/[0-9a-f]{8}/.exec((await run('restore', ...source, '--list')).out) ?? [];
-      expect(await run('backup', ...source)).toMatchObject({
-        err: expect.stringContaining(`--take-over ${label}`),
-      });
-      expect(await run('backup', ...source, '--take-over', label)).toMatchObject({ code: 0 });
+      // The repository belongs to the sample's cluster, so this one must take it over first. Release 0.5.0 recorded no UID.
+      const { err } = await run('backup', ...source);
+      expect(err).toMatch(release === '0.5.0' ? /--take-over kindred/ : /--take-over kindred\/[0-9a-f]{8}/);
+      const label = /--take-over ([\w/]+)/.exec(err)?.[1];
+      expect(await run('backup', ...source, '--take-over', `${label}`)).toMatchObject({ code: 0 });
     }
   },
 );

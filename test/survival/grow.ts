@@ -1,7 +1,7 @@
 /** Changes a cluster's membership with the operator commands while clients read and write. */
 
 import { root } from '../../tools/command.ts';
-import { checkoutOfRelease, type Release, releaseCommits, releases } from '../../tools/releases.ts';
+import { checkoutOfRelease, previousCommit } from '../../tools/releases.ts';
 import type { Campaign } from '../campaign/campaign.ts';
 import { startCluster } from '../campaign/campaign-cluster.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
@@ -51,10 +51,10 @@ export const growResize: Campaign = {
 export const growUpgraded: Campaign = {
   name: 'grow --upgrade',
   describes:
-    'upgrades an earlier release node by node, keeping its data and configuration, and then adds a node',
+    'upgrades the previous release node by node, keeping its data and configuration, and then adds a node',
   defaults: { seconds: 5, keys: 5_000, nodes: 3 },
   async run(options) {
-    const checkout = await checkoutOfRelease(releaseCommits[options.from ?? (releases.at(-1) as Release)]);
+    const checkout = await checkoutOfRelease(previousCommit);
     await using cluster = await startCluster(options, { checkout, withFile: true });
     await using world = await GrowingWorld.start(cluster, options);
     for (const number of cluster.nodes.keys()) await replaceProgram(cluster, number, root, options.say);

@@ -1,8 +1,6 @@
 /** Campaigns for machines with shards. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { root } from '../../tools/command.ts';
-import { checkoutOfRelease, releaseCommits } from '../../tools/releases.ts';
 import {
   atLeast,
   type Campaign,
@@ -13,7 +11,7 @@ import {
   shown,
   speedTarget,
 } from '../campaign/campaign.ts';
-import { runKindred, startCluster } from '../campaign/campaign-cluster.ts';
+import { startCluster } from '../campaign/campaign-cluster.ts';
 import { ChaosLoad, findingFigures } from '../chaos/chaos-load.ts';
 import { inspectMachine } from '../chaos/machine.ts';
 import { NamespaceNetwork } from '../chaos/namespaces.ts';
@@ -24,7 +22,6 @@ import { GrowingCluster } from './growing-cluster.ts';
 import { startClients } from './library-client.ts';
 import { isolated, killed, paused, suffer } from './node-faults.ts';
 import { offeredPerSecond, PacedCallers } from './paced-callers.ts';
-import { replaceProgram } from './upgrade.ts';
 
 const shards = 2;
 const checkedPauseMs = 200;
@@ -92,51 +89,19 @@ export const machines: Campaign = {
 
 export const toShards: Campaign = {
   name: 'to-shards',
-  describes:
-    'replaces each node of an upgraded 0.4.0 cluster with a machine of two shards; one node with 0.4.0 must prevent the change',
+  describes: 'replaces each node of a cluster with a machine of two shards',
   defaults: { nodes: 3, seconds: 5 },
   async run(options) {
     const { seconds, say } = options;
-    const checkout = await checkoutOfRelease(releaseCommits['0.4.0']);
-    await using cluster = await startCluster(options, {
-      checkout,
-      withFile: true,
-      buckets: [linearizableBucket],
-    });
+    await using cluster = await startCluster(options, { withFile: true, buckets: [linearizableBucket] });
     await using stack = new AsyncDisposableStack();
-    const { growing, load } = checkedCluster(cluster, options, stack, true);
-    const founders = [...cluster.nodes];
-    const [first, last] = [founders[0] as RealNode, founders.at(-1) as RealNode];
-    await load.startRound(1);
-    for (const number of founders.slice(0, -1).keys()) await replaceProgram(cluster, number, root, say);
-
-    const waiting = await growing.startWaiting(shards);
-    const { mapNumber } = await first.clusterStatus();
-    const rejection = await runKindred(
-      [first],
-      'cluster',
-      'plan',
-      '--replace',
-      `${first.id}=${waiting.id}`,
-    ).catch(String);
-    say(rejection);
-    const isClear = rejection.includes(
-      `${last.id} runs 0.4.0, which does not support shards; upgrade it first`,
-    );
-    await cluster.ready();
-    const mapChanges = (await first.clusterStatus()).mapNumber - mapNumber;
-
-    await replaceProgram(cluster, founders.length - 1, root, say);
-    for (const [index, old] of founders.entries()) {
-      await load.startRound(index + 2);
+    const { growing, load } = checkedCluster(cluster, options, stack);
+    for (const [index, old] of [...cluster.nodes].entries()) {
+      await load.startRound(index + 1);
       await sleep(seconds * 1000);
-      say((await growing.replace(old, index === 0 ? waiting : await growing.startWaiting(shards))).name);
+      say((await growing.replace(old, await growing.startWaiting(shards))).name);
     }
-    return [
-      atLeast('rejections that name the node with 0.4.0', Number(isClear), 1),
-      none('map changes while a node ran 0.4.0', mapChanges),
-      ...findingFigures(await load.check(say), load.counts),
-    ];
+    return findingFigures(await load.check(say), load.counts);
   },
 };
 
@@ -145,7 +110,6 @@ function checkedCluster(
   cluster: RealCluster,
   { seed, say }: CampaignOptions,
   stack: AsyncDisposableStack,
-  hasOlderNodes = false,
 ): { readonly growing: GrowingCluster; readonly load: ChaosLoad } {
   const growing = new GrowingCluster(cluster, say, (came) => came && load.reach(came));
   const load: ChaosLoad = new ChaosLoad(growing.members, {
@@ -153,7 +117,6 @@ function checkedCluster(
     pauseMs: checkedPauseMs,
     membersChange: true,
     linearizable: true,
-    hasOlderNodes,
   });
   return { growing, load: stack.use(load) };
 }

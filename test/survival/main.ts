@@ -1,7 +1,7 @@
 /** `npm run survive -- NAME` puts a real cluster through a failure scenario and measures its guarantees. */
 
 import { parseArgs } from 'node:util';
-import { releases } from '../../tools/releases.ts';
+import { previousRelease, releases } from '../../tools/releases.ts';
 import type { Campaign } from '../campaign/campaign.ts';
 import { named, oneOf, runScript } from '../campaign/runner.ts';
 import { antiEntropy, hints } from './absence.ts';
@@ -67,7 +67,7 @@ ${campaigns.map(({ name, describes }) => `  ${name.padEnd(15)} ${describes}`).jo
   --rounds N     number of rounds
   --increments N number of increments (count)
   --clients N    number of clients (count, exact, linearizable, lock, machines, transfers)
-  --from VERSION the release to upgrade from: ${releases.join(' or ')} (default: all for upgrade, the newest for grow --upgrade)
+  --from VERSION the release that founds the cluster in upgrade, which is first rolled to ${previousRelease} (default: ${previousRelease}, then 0.1.0)
   --nodes N      cluster size, from 3 to 9 (default: 5, or 3 for endurance, grow, machines and to-shards); nodes per region in region-* (default: 3)
   --shards N     shards of each machine (upgrade, empty-disk, endurance; default: 1, or 2 for endurance)
   --engine KIND  lsm or btree (default: lsm)

@@ -1,23 +1,26 @@
 /**
- * Upgrades an earlier release node by node under load, rolls it back and upgrades it again. The simulator's checkers verify the
- * clients' history. From release 0.5.0 on, the load includes transfers, consistent reads and leases. From 0.6.0 on, one of
- * five or more members is down during the second upgrade.
+ * Upgrades a cluster of the previous release node by node under load, rolls it back and upgrades it again. The simulator's checkers
+ * verify one group of clients, and an application with the client library must see no failed call. A cluster that an older release
+ * has founded keeps its old storage format until the upgrade, so its load has no linearizable keys or transactions.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import { newestFormat } from '../../src/core/format-numbers.ts';
+import { SERVER_EXIT } from '../../src/toolkit/exit-code.ts';
 import { root } from '../../tools/command.ts';
 import {
   checkoutOfRelease,
+  previousCommit,
+  previousRelease,
   type Release,
   releaseCommits,
-  releases,
-  releasesWithShards,
 } from '../../tools/releases.ts';
-import type { Campaign, CampaignOptions, Figure } from '../campaign/campaign.ts';
+import { atLeast, type Campaign, type CampaignOptions, type Figure, none } from '../campaign/campaign.ts';
 import { startCluster } from '../campaign/campaign-cluster.ts';
 import { ChaosLoad, findingFigures } from '../chaos/chaos-load.ts';
 import type { RealCluster } from '../support/clusters/real-cluster.ts';
 import type { RealNode } from '../support/clusters/real-node.ts';
+import { StrictLoad } from '../support/clusters/strict-load.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { Loops } from '../support/loops.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
@@ -28,58 +31,85 @@ import { changeWeight } from './node-faults.ts';
 /** Few enough that an audit can be a joint read. */
 const accounts = 16;
 const pauseMs = 100;
+const adoption = 'upgrading the store to storage format';
 
 export const upgrade: Campaign = {
   name: 'upgrade',
-  describes: 'upgrades each earlier release node by node under load, rolls back, and upgrades again',
+  describes: 'upgrades the previous release node by node under load, rolls back, and upgrades again',
   defaults: { seconds: 5 },
   async run(options) {
     const figures: Figure[] = [];
-    const all = (options.shards ?? 1) > 1 ? releasesWithShards : releases;
+    const all: readonly Release[] =
+      (options.shards ?? 1) > 1 ? [previousRelease] : [previousRelease, '0.1.0'];
     for (const release of options.from === undefined ? all : [options.from]) {
       options.say(`starting a cluster of release ${release}`);
       const measured = await upgradeFrom(release, options);
-      figures.push(...measured.map((figure) => ({ ...figure, what: `from ${release}: ${figure.what}` })));
+      figures.push(
+        ...measured.map((figure) => ({ ...figure, what: `founded by ${release}: ${figure.what}` })),
+      );
     }
     return figures;
   },
 };
 
-async function upgradeFrom(release: Release, options: CampaignOptions): Promise<readonly Figure[]> {
-  const released = await checkoutOfRelease(releaseCommits[release]);
-  // Release 0.1.0 has neither cluster maps nor linearizable buckets.
-  const hasMaps = release !== '0.1.0';
-  const buckets = hasMaps ? [linearizableBucket] : [];
-  await using cluster = await startCluster(options, { checkout: released, buckets });
+async function upgradeFrom(founder: Release, options: CampaignOptions): Promise<readonly Figure[]> {
+  const { nodes, say } = options;
+  const previous = await checkoutOfRelease(previousCommit);
+  const isNew = founder === previousRelease;
+  await using cluster = await startCluster(options, {
+    checkout: await checkoutOfRelease(releaseCommits[founder]),
+    buckets: isNew ? [linearizableBucket] : [],
+  });
+  if (!isNew) await replaceAll(cluster, previous, nodes, options);
   await using load = new ChaosLoad(cluster.nodes, {
     random: new SeededRandom(options.seed),
-    linearizable: hasMaps,
-    membersChange: hasMaps,
-    hasOlderNodes: true,
+    linearizable: isNew,
+    membersChange: true,
   });
-  // Until the last node is upgraded, the cluster writes nothing that the earlier release can't read.
-  const allButOne = options.nodes - 1;
-  await load.startRound(1);
-  // Earlier releases have no transactions, or their consistent reads can time out during an upgrade.
-  const hasTransactions = releases.indexOf(release) >= releases.indexOf('0.5.0');
-  await using transactions = hasTransactions ? await startTransactions(cluster, options) : undefined;
-  if (hasMaps) {
-    await changeWeight(cluster.node(0), 2);
-    options.say(`release ${release} has changed the cluster map`);
-  }
-  await replaceAll(cluster, root, allButOne, options);
+  const startApplication = (): StrictLoad =>
+    new StrictLoad(
+      cluster.nodes.map(({ address }) => address),
+      isNew ? { linearizable: linearizableBucket.name } : {},
+    );
+  // With one member down, each restart costs some keys their quorum, so the application starts only afterward.
+  const hasMemberDown = nodes >= 5;
+  await using early = hasMemberDown ? undefined : startApplication();
+  // Below format 14, the previous release copies the value in a touch, which can undo a put. These profiles send touches.
+  await load.startRound(1, isNew ? [] : ['expirer', 'mixed', 'streamer']);
+  await using transactions = isNew ? await startTransactions(cluster, options) : undefined;
+  if (isNew) await changeWeight(cluster.node(0), 2);
+  await early?.progress();
+  const adoptions = cluster.nodes.filter(({ log }) => log.includes(adoption)).length;
+
+  // A rollback is possible until the last node is upgraded.
+  if (hasMemberDown) await upgradeWithMemberDown(cluster, options);
+  else await replaceAll(cluster, root, nodes - 1, options);
+  await using application = early ?? startApplication();
   await load.startRound(2);
-  await replaceAll(cluster, released, allButOne, options);
+  await replaceAll(cluster, previous, nodes - 1, options);
   await load.startRound(3);
-  const canSpareMember = options.nodes >= 5 && releases.indexOf(release) >= releases.indexOf('0.6.0');
-  if (canSpareMember) await upgradeWithMemberDown(cluster, options);
-  else await replaceAll(cluster, root, options.nodes, options);
-  if (hasMaps) {
-    await changeWeight(cluster.node(0), 1);
-    options.say('this release has changed the cluster map');
-  }
+  await replaceAll(cluster, root, nodes, options);
+  for (const node of cluster.nodes) await node.logged(`${adoption} ${newestFormat}`);
+
+  const first = cluster.node(0);
+  await restartFrom(first, previous);
+  const isRejected =
+    (await first.exited) === SERVER_EXIT.storage && first.log.includes(`has storage format ${newestFormat}`);
+  first.runsFrom(root);
+  first.start();
+  await cluster.ready();
+  await changeWeight(first, isNew ? 1 : 2);
+  say('this release has changed the cluster map');
+
+  await application.finish();
   const totals = (await transactions?.finish()) ?? [];
-  return [...findingFigures(await load.check(options.say), load.counts), ...totals];
+  return [
+    ...(isNew ? [] : [none('nodes that left their old format before the upgrade', adoptions)]),
+    atLeast(`starts of ${previousRelease} rejected by format ${newestFormat}`, Number(isRejected), 1),
+    atLeast('keys of the application, with no failed call', application.keyCount, 1),
+    ...findingFigures(await load.check(say), load.counts),
+    ...totals,
+  ];
 }
 
 async function startTransactions(
@@ -117,7 +147,7 @@ async function replaceAll(
   }
 }
 
-/** The last member is down while the others are upgraded, and first returns with the earlier release. */
+/** The last member is down while the others are upgraded, and returns with the previous release. */
 async function upgradeWithMemberDown(
   cluster: RealCluster,
   { nodes, seconds, say }: CampaignOptions,
@@ -132,7 +162,6 @@ async function upgradeWithMemberDown(
   }
   absent.start();
   await cluster.ready();
-  await replaceProgram(cluster, nodes - 1, root, say);
 }
 
 async function restartFrom(node: RealNode, checkout: string): Promise<void> {
@@ -152,5 +181,5 @@ export async function replaceProgram(
   const node = cluster.node(number);
   await restartFrom(node, checkout);
   await cluster.ready();
-  say(`${node.id} runs ${checkout === root ? 'this release' : 'the earlier release'}`);
+  say(`${node.id} runs ${checkout === root ? 'this release' : 'the previous release'}`);
 }

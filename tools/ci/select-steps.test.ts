@@ -3,7 +3,6 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { root } from '../command.ts';
-import { releases } from '../releases.ts';
 import { gateSteps, installSteps, namedSteps } from './select-steps.ts';
 import { nightlyJobs, releaseJobs, type Step } from './step.ts';
 import { nightlySteps, releaseSteps as steps } from './steps.ts';
@@ -15,6 +14,10 @@ const addedBy = (files: readonly string[] | undefined) =>
 
 test.each([
   ['src/main.ts', []],
+  ['src/storage/migration/migrate-store.ts', ['engines', 'earlier-releases']],
+  ['src/membership/peers.ts', ['mixed-releases']],
+  ['src/peer-link/peer-server.ts', ['mixed-releases']],
+  ['src/previous-release/oldest-peer.ts', ['mixed-releases']],
   ['deploy/helm/kindred/values.yaml', ['deploy']],
   [
     'clients/go/lock.go',
@@ -57,10 +60,17 @@ test('a change to the lock file selects the tests of the storage libraries', () 
   expect(addedBy(['package-lock.json'])).toEqual(expect.arrayContaining(['engines', 'earlier-releases']));
 });
 
-test('even without a baseline, the gate runs only the short tests of the newest release', () => {
-  expect(names(gateSteps(namedSteps(steps, ['compatibility']), undefined))).toEqual(
-    ['typescript', 'programs'].map((part) => `${releases.at(-1)}-${part}`),
-  );
+test('even without a baseline, the gate runs only the short tests of the previous release', () => {
+  expect(names(gateSteps(namedSteps(steps, ['compatibility']), undefined))).toEqual([
+    'compatibility-typescript',
+    'compatibility-programs',
+  ]);
+});
+
+test('the gate opens the released data even if nothing has changed', () => {
+  const source = readFileSync(join(root, 'test/released-data/released-data.test.ts'), 'utf8');
+  expect(source.match(/@module-tag \w+|tags:/g)).toEqual(['@module-tag gate']);
+  expect(names(gateSteps(steps, []))).toContain('gate-tests');
 });
 
 test('every test file selects itself', () => {

@@ -1,6 +1,5 @@
 /** The steps of the release run and of the nightly run. The gate selects its steps from those of the release run. */
 
-import { type Release, releasesWithPortableTests } from '../releases.ts';
 import type { Step } from './step.ts';
 import {
   clients,
@@ -80,22 +79,21 @@ function testSteps(group: TestGroup): Step[] {
   }));
 }
 
-/** The gate has time for only the shortest parts, and only for the newest release. */
-function compatibilitySteps(release: Release): Step[] {
-  const gate = release === releasesWithPortableTests.at(-1) ? 'always' : undefined;
+/** The gate has time for only the shortest parts. */
+function compatibilitySteps(): Step[] {
   const step = (name: string, ...args: readonly string[]): Step => ({
-    name: `${release}-${name}`,
+    name: `compatibility-${name}`,
     job: 'compatibility',
     phase: 'clusters',
-    command: npm('compatibility', release, ...args),
+    command: npm('compatibility', ...args),
   });
   const otherTestees = [...otherClients, 'python-asyncio'].flatMap((client) => ['--client', client]);
   return [
     // This step compiles the release's own clients, which would slow down the cluster of another step.
     { ...step('other-clients', 'conformance', ...otherTestees), phase: 'alone', minutesMax: 55 },
     { ...step('acceptance', 'acceptance'), needs: ['system-packages', 'console', 'keyv-suite'] },
-    { ...step('typescript', 'conformance', '--client', 'typescript'), gate },
-    { ...step('programs', 'programs'), gate },
+    { ...step('typescript', 'conformance', '--client', 'typescript'), gate: 'always' },
+    { ...step('programs', 'programs'), gate: 'always' },
   ];
 }
 
@@ -177,7 +175,7 @@ export const releaseSteps: readonly Step[] = [
     minutesMax: 50,
   },
   ...testGroups.flatMap(testSteps),
-  ...releasesWithPortableTests.flatMap(compatibilitySteps),
+  ...compatibilitySteps(),
   // The seeds are fixed, so a commit always passes or always fails. They produce different histories whenever the code changes.
   ...campaigns.map(
     ({ name, flags, gate }): Step => ({

@@ -47,10 +47,16 @@ export const testGroups: readonly TestGroup[] = [
     name: 'earlier-releases',
     job: 'durability',
     paths: [
-      ...integration('migration', 'release-rollback', 'backup-releases', 'released-commands'),
+      ...integration(
+        'migration',
+        'release-rollback',
+        'older-members',
+        'backup-releases',
+        'released-commands',
+      ),
       'tools/releases.test.ts',
     ],
-    gate: [lockFile, releaseList],
+    gate: [lockFile, releaseList, 'src/storage/'],
   },
   { name: 'request-memory', job: 'server', paths: integration('request-memory'), gate: transport },
   { name: 'bank', job: 'durability', paths: integration('bank'), gate: ['src/transaction/journal/'] },
@@ -216,7 +222,7 @@ export const testGroups: readonly TestGroup[] = [
     name: 'mixed-releases',
     job: 'simulations',
     paths: ['test/simulation/upgrade.test.ts'],
-    gate: [releaseList],
+    gate: [releaseList, 'src/membership/', 'src/peer-link/', 'src/previous-release/'],
   },
   {
     name: 'other-simulations',

@@ -42,12 +42,10 @@ export async function runAcceptance(folder: string, only: string): Promise<Outco
   // Some tests fetch the console from the server.
   await buildConsole();
   const report = join(folder, 'outcomes.json');
-  // Only the releases since 0.6.0 have this tag, for the variants of tests that repeat them with shards.
-  const hasScale = readFileSync(join(folder, 'vitest.config.ts'), 'utf8').includes("'scale'");
   const flags = [
     '--maxWorkers=1',
     `--reporter=${join(import.meta.dirname, 'reporter.ts')}`,
-    ...(hasScale ? ['--tags-filter=!scale'] : []),
+    '--tags-filter=!scale',
   ];
   const vitest = join(root, 'node_modules/vitest/vitest.mjs');
   const output = await runSuite([vitest, 'run', ...flags, ...files], folder, { OUTCOMES_FILE: report });

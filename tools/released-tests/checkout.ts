@@ -1,4 +1,4 @@
-/** Extracts an earlier release, and replaces its server with the current one. Its tests, clients, stubs and CLI stay as they were. */
+/** Extracts the previous release, and replaces its server with the current one. Its tests, clients, stubs and CLI stay as they were. */
 import { appendFile, mkdir, rename, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -9,7 +9,7 @@ import type * as LocalNodes from '../../test/support/clusters/local-nodes.ts';
 import type * as RealClusters from '../../test/support/clusters/real-cluster.ts';
 import type { ObservedNode } from '../../test/support/clusters/settled.ts';
 import { root } from '../command.ts';
-import { extractFromRelease, type Release, releaseCommits } from '../releases.ts';
+import { extractFromRelease, previousCommit } from '../releases.ts';
 
 const current = (path: string): string => JSON.stringify(pathToFileURL(join(root, path)).href);
 
@@ -22,6 +22,7 @@ await import(startsNodes ? ${current('bin/kindred.js')} : './released-main.ts');
 import { localNodesWith } from ${current('tools/released-tests/local-nodes.ts')};
 export * from ${current('test/support/clusters/local-nodes.ts')};
 export const { startLocalNode, startLocalNodes } = localNodesWith(clientsOf);
+export const quickGossip = { interval_ms: 100 };
 `,
   // Without a bundle, the tests run src/main.ts.
   'test/support/compile-once.ts': 'export default () => {};\n',
@@ -30,13 +31,13 @@ export const { startLocalNode, startLocalNodes } = localNodesWith(clientsOf);
 /** Makes a test fail if it finds any other way to start one of the release's own nodes. */
 const disabledNode = `
 Node.start = async () => {
-  throw new Error('this test starts the server of the earlier release');
+  throw new Error('this test starts the server of the previous release');
 };
 `;
 
 /** Disposing of the result deletes the folder. */
-export async function withCurrentServer(release: Release): ReturnType<typeof extractFromRelease> {
-  const extracted = await extractFromRelease(releaseCommits[release], []);
+export async function withCurrentServer(): ReturnType<typeof extractFromRelease> {
+  const extracted = await extractFromRelease(previousCommit, []);
   const at = (path: string): string => join(extracted.path, path);
   try {
     await rename(at('src/main.ts'), at('src/released-main.ts'));

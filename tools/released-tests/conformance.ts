@@ -5,7 +5,7 @@ import type * as CaseFile from '../../clients/conformance/case-file.ts';
 import type { Language } from '../../clients/conformance/languages.ts';
 import type { SuiteResult } from '../../clients/conformance/suite.ts';
 import { root, runOrThrow } from '../command.ts';
-import type { Release } from '../releases.ts';
+import { previousRelease } from '../releases.ts';
 import { importFrom } from './checkout.ts';
 import type { Outcome } from './outcome.ts';
 import { runSuite } from './run-suite.ts';
@@ -18,7 +18,6 @@ interface Report extends Pick<SuiteResult, 'leftOut'> {
 }
 
 export async function runConformance(
-  release: Release,
   folder: string,
   clients: readonly Language[],
   only: string,
@@ -42,8 +41,8 @@ export async function runConformance(
     const result = report.clients.find((each) => each.client === client);
     if (result === undefined)
       throw new Error(`the ${client} client did not run: ${JSON.stringify(report.leftOut)}`);
-    if (result.version !== release)
-      throw new Error(`the ${client} client reports version ${result.version} instead of ${release}`);
+    if (result.version !== previousRelease)
+      throw new Error(`the ${client} client reports version ${result.version} instead of ${previousRelease}`);
     process.stdout.write(
       `The ${client} client ran ${result.cases.length} cases in ${Math.round(result.seconds)} s.\n`,
     );
@@ -67,8 +66,8 @@ async function build(language: string, folder: string): Promise<void> {
 }
 
 /**
- * The releases share their compiled dependencies, in a target directory that the current client doesn't use. Every testee has the same
- * file name there, so each release copies its own while it holds a lock.
+ * The compiled dependencies are kept between runs, in a target directory that the current client doesn't use. Concurrent runs share
+ * it, so each copies its testee while it holds a lock.
  */
 async function buildRust(folder: string): Promise<void> {
   const shared = join(process.env['CARGO_TARGET_DIR'] ?? join(root, '.releases'), 'released-rust');

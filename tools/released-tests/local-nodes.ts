@@ -1,4 +1,4 @@
-/** Gives the tests of an earlier release current in-process nodes, which they call through that release's stubs. */
+/** Gives the tests of the previous release current in-process nodes, which they call through that release's stubs. */
 import { type LocalNode, startLocalNode, startLocalNodes } from '../../test/support/clusters/local-nodes.ts';
 import type { Clients } from '../../test/support/grpc/client-port.ts';
 

@@ -1,23 +1,22 @@
 /**
- * Runs the tests of an earlier release, unchanged and with its clients, against the current server. It requires the Git history.
+ * Runs the tests of the previous release, unchanged and with its clients, against the current server. It requires the Git history.
  *
- *     npm run compatibility -- 0.6.0 conformance                 run the conformance cases with all clients
- *     npm run compatibility -- 0.6.0 conformance --client go     run them with one client (repeatable)
- *     npm run compatibility -- 0.6.0 acceptance                  run the black-box acceptance tests
- *     npm run compatibility -- 0.6.0 acceptance --list           list their files, and the reasons for leaving out the others
- *     npm run compatibility -- 0.6.0 acceptance --only http      run the files, cases or programs whose names contain the text
- *     npm run compatibility -- 0.6.0 programs                    compare the results of programs.ts with those of the release's server
+ *     npm run compatibility -- conformance                 run the conformance cases with all clients
+ *     npm run compatibility -- conformance --client go     run them with one client (repeatable)
+ *     npm run compatibility -- acceptance                  run the black-box acceptance tests
+ *     npm run compatibility -- acceptance --list           list their files, and the reasons for leaving out the others
+ *     npm run compatibility -- acceptance --only http      run the files, cases or programs whose names contain the text
+ *     npm run compatibility -- programs                    compare the results of programs.ts with those of the release's server
  */
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { languages } from '../../clients/conformance/languages.ts';
 import { root } from '../command.ts';
-import { extractFromRelease, releaseCommits, releasesWithPortableTests } from '../releases.ts';
+import { extractFromRelease, previousCommit, previousRelease } from '../releases.ts';
 import { candidatesIn, runAcceptance } from './acceptance.ts';
 import { withCurrentServer } from './checkout.ts';
 import { runConformance } from './conformance.ts';
-import { expectedDifferences } from './expected-differences.ts';
-import { type Outcome, parts, problemsOf } from './outcome.ts';
+import type { Outcome } from './outcome.ts';
 import { comparePrograms } from './programs.ts';
 
 const { values: options, positionals } = parseArgs({
@@ -35,43 +34,36 @@ function oneOf<Name extends string>(names: readonly Name[], text: string | undef
   return name;
 }
 
-const release = oneOf(releasesWithPortableTests, positionals[0]);
-const part = oneOf(options.list ? ['acceptance'] : parts, positionals[1]);
+const part = oneOf(options.list ? ['acceptance'] : ['conformance', 'acceptance', 'programs'], positionals[0]);
 const clients = options.client.map((client) => oneOf(languages, client));
 const say = (line: string): boolean => process.stdout.write(`${line}\n`);
 process.env['NODE_COMPILE_CACHE'] ??= join(root, 'node_modules/.cache/compiled');
 
 async function list(): Promise<void> {
-  await using extracted = await extractFromRelease(releaseCommits[release], ['test', 'clients/typescript']);
+  await using extracted = await extractFromRelease(previousCommit, ['test', 'clients/typescript']);
   for (const { file, exclusion } of candidatesIn(extracted.path))
     say(exclusion === undefined ? file : `(${file} ${exclusion})`);
 }
 
 async function run(): Promise<Outcome[]> {
-  if (part === 'programs') return await comparePrograms(release, options.only);
-  await using checkout = await withCurrentServer(release);
+  if (part === 'programs') return await comparePrograms(options.only);
+  await using checkout = await withCurrentServer();
   return part === 'acceptance'
     ? await runAcceptance(checkout.path, options.only)
-    : await runConformance(release, checkout.path, clients, options.only);
+    : await runConformance(checkout.path, clients, options.only);
 }
 
 async function check(): Promise<void> {
   const outcomes = await run();
-  const expected = expectedDifferences.filter(
-    (listed) =>
-      listed.releases.includes(release) &&
-      listed.part === part &&
-      (options.only === '' || outcomes.some(({ test }) => test === listed.test)),
-  );
-  for (const { test, kind, why } of expected) say(`Expected (${kind}): ${test}\n  ${why}`);
-  const problems = problemsOf(outcomes, expected);
-  for (const problem of problems) say(problem.replaceAll('\n', '\n  '));
+  for (const outcome of outcomes) {
+    const name = outcome.client === undefined ? outcome.test : `${outcome.test} (${outcome.client})`;
+    if (outcome.kind === 'not-run') say(`NOT RUN ${name}`);
+    if (outcome.kind === 'failed') say(`BREAK ${name}\n${outcome.failure}`.replaceAll('\n', '\n  '));
+  }
   const passed = outcomes.filter(({ kind }) => kind === 'passed').length;
   const seconds = Math.round(process.uptime());
-  say(
-    `${release} ${part}: ${passed} of ${outcomes.length} passed in ${seconds} s. Problems: ${problems.length}.`,
-  );
-  if (problems.length > 0) process.exitCode = 1;
+  say(`${previousRelease} ${part}: ${passed} of ${outcomes.length} passed in ${seconds} s.`);
+  if (passed === 0 || passed < outcomes.length) process.exitCode = 1;
 }
 
 await (options.list ? list() : check());

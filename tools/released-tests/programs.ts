@@ -6,7 +6,7 @@ import { inspect, isDeepStrictEqual } from 'node:util';
 import type * as Library from '../../clients/typescript/src/index.ts';
 import { softwareVersion } from '../../src/config/software-version.ts';
 import { quickFlags, RealCluster } from '../../test/support/clusters/real-cluster.ts';
-import { checkoutOfRelease, type Release, releaseCommits } from '../releases.ts';
+import { checkoutOfRelease, previousCommit, previousRelease } from '../releases.ts';
 import { importFrom, requireVersion } from './checkout.ts';
 import type { Outcome } from './outcome.ts';
 
@@ -47,8 +47,8 @@ const programs: Readonly<Record<string, Program>> = {
   ),
 };
 
-export async function comparePrograms(release: Release, only: string): Promise<Outcome[]> {
-  const checkout = await checkoutOfRelease(releaseCommits[release]);
+export async function comparePrograms(only: string): Promise<Outcome[]> {
+  const checkout = await checkoutOfRelease(previousCommit);
   const { Client } = await importFrom<typeof Library>(checkout, 'clients/typescript/src/index.ts');
   const chosen = Object.entries(programs).filter(([name]) => name.includes(only));
   const resultsOf = async (version: string, server?: string): Promise<unknown[][]> => {
@@ -63,7 +63,7 @@ export async function comparePrograms(release: Release, only: string): Promise<O
       ),
     );
   };
-  const before = await resultsOf(release, checkout);
+  const before = await resultsOf(previousRelease, checkout);
   const after = await resultsOf(softwareVersion);
   return chosen.map(([test], index): Outcome => {
     if (isDeepStrictEqual(before[index], after[index])) return { test, kind: 'passed' };

@@ -4,7 +4,7 @@ import { text } from 'node:stream/consumers';
 
 /**
  * Runs a Node.js script that reports its progress on standard error, and returns its standard output. The exit code is ignored, because
- * an expected difference also fails the script.
+ * the script's report says which tests failed.
  */
 export async function runSuite(
   args: readonly string[],

@@ -72,9 +72,6 @@ class BreakableEngine implements StorageEngine {
 /** Configuration in the file format. */
 type Settings = Readonly<Record<string, unknown>>;
 
-/** The first request that needs a newer storage format waits for a round of gossip. */
-export const quickGossip: Settings = { interval_ms: 100 };
-
 export interface LocalNode extends ObservedNode {
   readonly node: Node;
   /** The node uses this engine unless its settings select one on disk. */

@@ -1,5 +1,6 @@
 /** A process that responds to peers and heartbeats as node n2 until it is killed. It prints its port to stdout. */
 
+import { softwareVersion } from '../../../src/config/software-version.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
 import type { Hello } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { HeartbeatServer } from '../../../src/membership/liveness/heartbeat-server.ts';
@@ -13,7 +14,7 @@ const hello = (): Hello => ({
   nodeId: 'n2',
   replicaId: 2,
   configuration: '{}',
-  softwareVersion: '0.1.0',
+  softwareVersion,
   generation: 1,
   openedAtMark: 0,
   formerReplicaId: 0,

@@ -261,7 +261,7 @@ export class RealCluster {
           : await this.#options.network?.proxy?.(from.index, index, ports.peer);
       if (port !== undefined) routes.push({ host, peer_port: ports.peer, via_host: host, via_port: port });
     }
-    // Releases before 0.3.0 reject this setting, even if the list is empty.
+    // The releases before 0.3.0, which tests start to write old data, reject this setting even if the list is empty.
     return routes.length === 0 ? [] : setFlags([`peers.routes=${JSON.stringify(routes)}`]);
   }
 }
