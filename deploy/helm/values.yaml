@@ -69,7 +69,7 @@ resources:
   limits:
     memory: 2Gi
 
-# These values apply to every pod: the nodes, the controller, the backup scheduler and the upgrade hook. See docs/reference/kubernetes.md.
+# These values apply to every pod: the nodes, the controller and the backup scheduler. See docs/reference/kubernetes.md.
 nodeSelector: {}
 tolerations: []
 # Adds to the rule that keeps the nodes on separate machines. Pods that run no node get only nodeAffinity.

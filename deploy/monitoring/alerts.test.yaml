@@ -83,8 +83,8 @@ tests:
       - { series: 'kindred_disk_slow{job="kindred", instance="a"}', values: '1x30' }
       - { series: 'kindred_disk_slow{job="kindred", instance="b"}', values: '0x30' }
       - { series: 'kindred_peer_slow{job="kindred", instance="a", peer="b"}', values: '1x30' }
-      - { series: 'kindred_certificate_days_left{job="kindred", instance="a", certificate="node"}', values: '6x30' }
-      - { series: 'kindred_certificate_days_left{job="kindred", instance="a", certificate="authority"}', values: '8x30' }
+      - { series: 'kindred_certificate_remaining_seconds{job="kindred", instance="a", certificate="node"}', values: '518400x30' }
+      - { series: 'kindred_certificate_remaining_seconds{job="kindred", instance="a", certificate="authority"}', values: '691200x30' }
       - { series: 'kindred_jwt_keys{job="kindred", instance="a"}', values: '0x30' }
       - { series: 'kindred_jwt_keys{job="kindred", instance="b"}', values: '2x30' }
       - { series: 'kindred_jwt_keys_age_seconds{job="kindred", instance="a"}', values: '1000x30' }
@@ -156,8 +156,8 @@ tests:
       - { series: 'kindred_peer_slow{job="kindred", instance="a", shard="a-1", peer="b-1"}', values: '1x30' }
       - { series: 'kindred_region_lag_seconds{job="kindred", instance="a", shard="a-0", from="eu"}', values: '70x30' }
       - { series: 'kindred_region_lag_seconds{job="kindred", instance="a", shard="a-1", from="eu"}', values: '70x30' }
-      - { series: 'kindred_certificate_days_left{job="kindred", instance="a", shard="a-0", certificate="node"}', values: '6x30' }
-      - { series: 'kindred_certificate_days_left{job="kindred", instance="a", shard="a-1", certificate="node"}', values: '6x30' }
+      - { series: 'kindred_certificate_remaining_seconds{job="kindred", instance="a", shard="a-0", certificate="node"}', values: '518400x30' }
+      - { series: 'kindred_certificate_remaining_seconds{job="kindred", instance="a", shard="a-1", certificate="node"}', values: '518400x30' }
       - { series: 'kindred_jwt_keys{job="kindred", instance="a", shard="a-0"}', values: '0x30' }
       - { series: 'kindred_jwt_keys{job="kindred", instance="a", shard="a-1"}', values: '0x30' }
       - { series: 'kindred_jwt_keys{job="kindred", instance="b", shard="b-0"}', values: '2x30' }
@@ -331,17 +331,6 @@ tests:
         exp_samples:
           - { labels: '{alertname="KindredMayFoundSecondCluster", subject="n1"}', value: 1 }
           - { labels: '{alertname="KindredBucketHasOneReplica", subject="locks"}', value: 1 }
-
-  - name: one member is upgraded in time, and another stays down
-    interval: 1m
-    input_series:
-      - { series: 'kindred_warning{job="kindred", instance="a", kind="older-release", subject="n2"}', values: '1x30 stale' }
-      - { series: 'kindred_warning{job="kindred", instance="a", kind="upgrade-waits", subject="n3"}', values: '1x80' }
-    promql_expr_test:
-      - expr: count by (alertname, subject) (ALERTS{alertstate="firing"})
-        eval_time: 70m
-        exp_samples:
-          - { labels: '{alertname="KindredUpgradeHeldBack", subject="n3"}', value: 1 }
 
   - name: the scheduler disappears from a job with another name
     interval: 1m

@@ -266,18 +266,8 @@ groups:
           description: >-
             One lost disk loses some of its keys. Move them to a new bucket with more replicas. See docs/reference/monitoring.md.
 
-      - alert: KindredUpgradeHeldBack
-        expr: max by (job, subject) (kindred_warning{kind=~"older-release|upgrade-waits"})
-        for: 60m
-        labels:
-          severity: warning
-        annotations:
-          summary: "{{ $labels.subject }} holds {{ $labels.job }} back to the weaker guarantees of an earlier release."
-          description: >-
-            Start that machine with the release of the other members, or replace or remove it. See docs/reference/monitoring.md.
-
       - alert: KindredCertificateExpires
-        expr: min without (shard) (kindred_certificate_days_left) < 7
+        expr: min without (shard) (kindred_certificate_remaining_seconds) / 86400 < 7
         for: 10m
         labels:
           severity: critical

@@ -6,7 +6,7 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { Argument, Command } from 'commander';
 import { root } from '../../tools/command.ts';
-import { releaseCommits } from '../../tools/releases.ts';
+import { previousRelease, releaseCommits } from '../../tools/releases.ts';
 
 const scenarios = ['drains', 'zones', 'growth', 'shards'];
 const cache = process.env['CI_CACHE'] ?? join(homedir(), '.cache/kindred-ci');
@@ -29,7 +29,7 @@ program
   .action(async (chosen: readonly string[]) => {
     for (const need of ['container-tools', 'conda-packages', 'pod-runtime']) await run(install, need);
     await run(here('build-image'), images);
-    if (chosen.includes('drains')) await run(here('build-image'), images, releaseCommits['0.7.0']);
+    if (chosen.includes('drains')) await run(here('build-image'), images, releaseCommits[previousRelease]);
     await run(here('with-kubelet'), cache, process.execPath, here('kubernetes.ts'), ...chosen);
   });
 program

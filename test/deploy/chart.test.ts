@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { afterAll, expect, type TestContext, test, vi } from 'vitest';
 import { parse, parseAllDocuments } from 'yaml';
 import { root, runCommand } from '../../tools/command.ts';
-import { releaseCommits } from '../../tools/releases.ts';
+import { previousRelease, releaseCommits } from '../../tools/releases.ts';
 import { RealCluster } from '../support/clusters/real-cluster.ts';
 import { schedulerMetrics } from './backup-scheduler.ts';
 import { ControlPlane, type Shell } from './control-plane.ts';
@@ -124,7 +124,7 @@ test('every pod is a member under its own name', async (context) => {
   );
 });
 
-test('clients of the service may discover the pods, unless the values or an old image forbid it', async (context) => {
+test('clients of the service may discover the pods, unless the values forbid it', async (context) => {
   needProgram('helm', context);
   const discovery = async (...values: string[]): Promise<unknown> =>
     setsOf(await render(...values))[0]?.spec.template.spec.containers[0].env.find(
@@ -132,16 +132,7 @@ test('clients of the service may discover the pods, unless the values or an old 
     )?.value;
   expect(await discovery()).toBe('always');
   expect(await discovery('config.listen.discovery=never')).toBe('never');
-  for (const tag of ['0.4.0', 'v0.4.0', '0.4', '0.3-slim'])
-    expect(await discovery(`image.tag=${tag}`), tag).toBeUndefined();
-  expect(await discovery('image.tag=0.10.0')).toBe('always');
-});
-
-test('with discovery set to auto, the manifests omit the setting, which an old image with any tag would reject', async (context) => {
-  needProgram('helm', context);
-  const manifests = await render('image.tag=826ce161', 'config.listen.discovery=auto');
-  expect(JSON.stringify(manifests)).not.toMatch(/discovery/i);
-  await configurations(manifests);
+  expect(await discovery('config.listen.discovery=auto')).toBe('auto');
 });
 
 test.for(['nodes=3', 'addedNodes=1', 'shards=2'])(
@@ -582,27 +573,19 @@ test(
   },
 );
 
-// Release 0.1.0 had no chart.
-test.for(Object.entries(releaseCommits).slice(1))(
-  'an upgrade can reuse the values of the %s chart',
+// --reuse-values also reuses the defaults, so a release can still have those of the first chart, which lack many values.
+test.for([previousRelease, '0.2.0'] as const)(
+  "an upgrade from the previous release's chart can reuse the default values of %s",
   withPlane,
-  async ([release, commit], context) => {
+  async (release, context) => {
     const sh = await namespace(`from-${release.replaceAll('.', '-')}`, context);
     const old = mkdtempSync(join(directory, 'release-'));
     await sh(
-      `set -o pipefail; git archive ${commit} deploy/helm | tar -x -C ${old}; helm install shop ${old}/deploy/helm`,
+      `set -o pipefail; git archive ${releaseCommits[previousRelease]} deploy/helm | tar -x -C ${old}`,
     );
+    await sh(`git show ${releaseCommits[release]}:deploy/helm/values.yaml >${old}/deploy/helm/values.yaml`);
+    await sh(`helm install shop ${old}/deploy/helm`);
     await pretendFormed(sh, 3);
-    // Only 0.2.0 needs the hook, which would never finish here.
-    const dryRun = await sh(`${upgradeShop} --dry-run=server --output json --set nodeSelector.pool=db`);
-    const { hooks = [] } = JSON.parse(dryRun) as { hooks?: readonly { kind: string; manifest: string }[] };
-    const jobs = hooks
-      .filter(({ kind }) => kind === 'Job')
-      .map(({ manifest }) => parse(manifest).spec.template.spec);
-    expect(jobs).toMatchObject(release === '0.2.0' ? [{ nodeSelector: { pool: 'db' } }] : []);
-    await sh(
-      `kubectl patch statefulset shop -p '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'`,
-    );
     await sh(upgradeShop);
     const pod = JSON.parse(await sh('kubectl get statefulset shop -o jsonpath={.spec.template.spec}'));
     expect(pod).toMatchObject({

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { stringify } from 'yaml';
 import { root, runCommand } from '../../tools/command.ts';
-import { releaseCommits } from '../../tools/releases.ts';
+import { previousRelease, releaseCommits } from '../../tools/releases.ts';
 import { RealCluster } from '../support/clusters/real-cluster.ts';
 import { schedulerMetrics } from './backup-scheduler.ts';
 import { needProgram, parseDeployed } from './tools.ts';
@@ -99,9 +99,8 @@ test("the metrics follow Prometheus's naming rules", { tags: 'gate' }, (context)
     .map((lines) => `${lines}\n${lines.split(' ', 3)[2]}${lines.endsWith('histogram') ? '_count' : ''} 0\n`)
     .join('');
   const { stdout, stderr } = spawnSync('promtool', ['check', 'metrics'], { input, encoding: 'utf8' });
-  // Earlier releases have the first name, and prom-client chooses the others.
+  // prom-client chooses these names.
   expect(`${stdout}${stderr}`.match(/^\S+/gm)).toEqual([
-    'kindred_certificate_days_left',
     'nodejs_active_handles_total',
     'nodejs_active_requests_total',
     'nodejs_active_resources_total',
@@ -109,17 +108,16 @@ test("the metrics follow Prometheus's naming rules", { tags: 'gate' }, (context)
   expect(measured).toContain('kindred_certificate_remaining_seconds');
 });
 
-test.for(Object.entries(releaseCommits))(
-  'the metrics of release %s still exist',
-  { tags: 'slow' },
-  async ([, commit]) => {
-    const files = ['src/observe/*metrics.ts', 'src/backup/*metrics.ts'];
-    const { stdout } = await runCommand('git', ['grep', '-ohE', "'kindred_[a-z_]+'", commit, '--', ...files]);
-    const released = stdout.match(/kindred_\w+/g) ?? [];
-    expect(released.length).toBeGreaterThan(10);
-    expect(declarations.map((lines) => lines.split(' ', 3)[2])).toEqual(expect.arrayContaining(released));
-  },
-);
+test('the metrics of the previous release still exist', { tags: 'slow' }, async () => {
+  const commit = releaseCommits[previousRelease];
+  const files = ['src/observe/*metrics.ts', 'src/backup/*metrics.ts'];
+  const { stdout } = await runCommand('git', ['grep', '-ohE', "'kindred_[a-z_]+'", commit, '--', ...files]);
+  const released = stdout.match(/kindred_\w+/g) ?? [];
+  expect(released.length).toBeGreaterThan(10);
+  const current = declarations.map((lines) => lines.split(' ', 3)[2]);
+  // The changelog names the replacement of each metric that was removed.
+  expect(released.filter((name) => !current.includes(name))).toEqual(['kindred_certificate_days_left']);
+});
 
 test('the alerts fire when they should', { tags: 'slow' }, async (context) => {
   needProgram('promtool', context);

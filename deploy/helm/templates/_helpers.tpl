@@ -30,10 +30,6 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- $hosts := list .Release.Name $service (printf "%s.svc" $service) (printf "%s.svc.cluster.local" $service) (printf "%s.cluster.local" $pods) }}
 {{- $_ := set $config.http "allowed_hosts" (concat $hosts ($config.http.allowed_hosts | default list)) }}
 {{- end }}
-{{- /* This is the node's default, and releases before 0.5.0 would reject the setting. */}}
-{{- if eq (dig "listen" "discovery" "" $config) "auto" }}
-{{- $_ := unset $config.listen "discovery" }}
-{{- end }}
 {{- toYaml $config }}
 members:
 {{- $zones := include "kindred.zones" . | fromJsonArray }}
@@ -153,11 +149,8 @@ kindred/added: 'true'
 {{- with dig "listen" "host" "" .Values.config }}
 {{- $_ := set $variables "KINDRED_LISTEN_HOST" . }}
 {{- end }}
-{{- /* Clients of the Service may connect to the pods directly. Releases before 0.5.0 would reject this setting. */}}
-{{- $discovery := dig "listen" "discovery" "always" .Values.config }}
-{{- if not (or (eq $discovery "auto") (regexMatch ":v?0\\.[1-4]\\b[^/]*$" (include "kindred.image" .))) }}
-{{- $_ := set $variables "KINDRED_LISTEN_DISCOVERY" $discovery }}
-{{- end }}
+{{- /* Clients of the Service may connect to the pods directly. */}}
+{{- $_ := set $variables "KINDRED_LISTEN_DISCOVERY" (dig "listen" "discovery" "always" .Values.config) }}
 {{- if .Values.tls.secret }}
 {{- $_ := set $variables "KINDRED_TLS_CERTIFICATE" "/etc/kindred-tls/tls.crt" }}
 {{- $_ := set $variables "KINDRED_TLS_KEY" "/etc/kindred-tls/tls.key" }}

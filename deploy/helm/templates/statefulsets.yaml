@@ -28,8 +28,6 @@ spec:
   # A rolling update would restart a pod in every StatefulSet at once, even while another pod is down. The controller restarts the pods.
   updateStrategy:
     type: OnDelete
-    # Makes a client-side apply remove the field that the API server added to a StatefulSet of release 0.2.0.
-    rollingUpdate: null
   selector:
     matchLabels: &pods {{- toYaml $selector | nindent 6 }}
   template:
@@ -102,8 +100,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # The disruption budget counts ready pods, so a pod must have its data and have met its peers first. Release 0.7.0 and earlier
-          # ignore the parameter.
+          # The disruption budget counts ready pods, so a pod must have its data and have met its peers first.
           readinessProbe:
             httpGet:
               path: /readyz?synced

@@ -1,8 +1,8 @@
-/** A cluster is upgraded from release 0.7.0, and then meets a provider that obeys only the disruption budget. */
+/** A cluster is upgraded from the previous release, and then meets a provider that obeys only the disruption budget. */
 
 import assert from 'node:assert/strict';
 import manifest from '../../../package.json' with { type: 'json' };
-import { releaseCommits } from '../../../tools/releases.ts';
+import { previousRelease, releaseCommits } from '../../../tools/releases.ts';
 import { step } from '../../hosts/suite.ts';
 import { ColdKeys, Load } from '../load.ts';
 import { eventually, isReady, type Namespace, procedure } from '../namespace.ts';
@@ -15,15 +15,15 @@ export async function run(shop: Namespace): Promise<void> {
   const coldKeys = new ColdKeys(shop, 1000);
   const images = (): Promise<string> =>
     shop.sh(`kubectl get pods ${three.join(' ')} -o jsonpath='{.items[*].spec.containers[0].image}'`);
-  await step('the chart and the image of 0.7.0 install with TLS, and follow the checklist', async () => {
-    const chart = await shop.chartOf(releaseCommits['0.7.0']);
+  await step('the previous chart and image install with TLS, and follow the checklist', async () => {
+    const chart = await shop.chartOf(releaseCommits[previousRelease]);
     await shop.install(
       chart,
       `${await shop.createCertificate()} ${slowCopy} --set minReadySeconds=1 --wait --timeout=10m`,
     );
     await shop.followChecklist(chart);
     await shop.awaitMembers(...three);
-    assert.equal(await images(), three.map(() => 'kindred:0.7.0').join(' '));
+    assert.equal(await images(), three.map(() => `kindred:${previousRelease}`).join(' '));
     await coldKeys.write('shop');
   });
 

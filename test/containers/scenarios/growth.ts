@@ -1,8 +1,8 @@
-/** A cluster from the 0.2.0 chart upgrades, grows, shrinks and grows again. It is the only one without TLS. */
+/** A cluster from the previous release's chart upgrades, grows, shrinks and grows again. It is the only one without TLS. */
 
 import assert from 'node:assert/strict';
 import manifest from '../../../package.json' with { type: 'json' };
-import { releaseCommits } from '../../../tools/releases.ts';
+import { previousRelease, releaseCommits } from '../../../tools/releases.ts';
 import { step } from '../../hosts/suite.ts';
 import { Load } from '../load.ts';
 import { eventually, isReady, type Namespace, procedure } from '../namespace.ts';
@@ -11,8 +11,8 @@ const four = ['shop-0', 'shop-1', 'shop-2', 'shop-added-0'];
 const upgrade = 'helm upgrade shop deploy/helm --reuse-values';
 
 export async function run(shop: Namespace): Promise<void> {
-  await step('the chart of 0.2.0 installs the current image, and adds a node', async () => {
-    const chart = await shop.chartOf(releaseCommits['0.2.0']);
+  await step('the previous chart installs the current image, and adds a node', async () => {
+    const chart = await shop.chartOf(releaseCommits[previousRelease]);
     await shop.install(chart, `--set addedNodes=1,image.tag=${manifest.version}`);
     await shop.awaitMembers(...four.slice(0, 3));
     await shop.follow(['kindred cluster plan --add shop-added-0', 'kindred cluster apply PLAN --watch']);
@@ -21,7 +21,6 @@ export async function run(shop: Namespace): Promise<void> {
   });
 
   await using load = new Load(shop, 'shop');
-  // With --reuse-values, the values that the 0.2.0 chart didn't have are missing.
   await load.step('the current chart takes over', async () => {
     await assert.rejects(shop.sh(`${upgrade} --set addedNodes=0`), /plan --remove shop-added-0/);
     const command = `${upgrade} --set minReadySeconds=1,config.initial_cluster_state=existing --wait --timeout=10m`;
