@@ -10,7 +10,6 @@ import { ScanRequest_Content } from '../../gen/kindred/v1/kv_pb.ts';
 import { type LongRunning, LongRunning_State } from '../../gen/kindred/v1/operation_pb.ts';
 import { keyOfText, keyText } from '../../text/bytes.ts';
 import { percentText, plural } from '../../text/format.ts';
-import { microsOf } from '../../text/versions.ts';
 import { Button } from '../../ui/button.tsx';
 import { ActionDialog, Dialog } from '../../ui/dialog.tsx';
 import { Field } from '../../ui/field.tsx';
@@ -99,9 +98,7 @@ export function DeletionProgress({
     queryKey: ['operations', nodeId, id],
     async queryFn({ signal }) {
       const { operation } = await operations.getOperation({ id }, { signal, timeoutMs });
-      // Before release 0.6.0, other nodes use the same IDs, and so does this node after a restart.
-      if (operation && microsOf(operation.startedAt) === microsOf(started.startedAt)) return operation;
-      throw new ConnectError(`${nodeId} has restarted, or another node responded`, Code.NotFound);
+      return operation as LongRunning;
     },
     initialData: started,
     refetchInterval: ({ state }) => state.data?.state === LongRunning_State.RUNNING && 500,

@@ -90,12 +90,7 @@ function expiryOf({ versions: [version], revision }: GetResponse): Expiry {
 /** Without a TTL, the key never expires. */
 export function setTtl(target: Target, ttlMs: number | undefined): Write {
   const key = keyMessage(target.address);
-  const { revision, versions, context } = target.seen;
-  const body = versions[0]?.body;
-  // Before release 0.6.0, Touch can't shorten the lifetime of a linearizable key.
-  if (revision !== undefined && body?.case === 'value' && ttlMs !== undefined) {
-    return put({ key, value: body.value, expiry: after(ttlMs), ...causality(target) }, changed);
-  }
+  const { context } = target.seen;
   const expiry =
     ttlMs === undefined
       ? ({ case: 'never', value: true } as const)

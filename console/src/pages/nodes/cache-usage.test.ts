@@ -56,7 +56,6 @@ test.each([
 test.each([
   ['is missing from the response', undefined],
   ['is down', create(MemberHealthSchema, { error: { message: 'n1 is down' } })],
-  ['runs release 0.4.0', { ...report(2), gauges: { hints_pending: 0n } }],
 ])('shows nothing for a member that %s', (_, latest) => {
   expect(usageAfter(report(1), latest)).toBeUndefined();
 });

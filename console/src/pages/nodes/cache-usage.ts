@@ -31,11 +31,11 @@ const missesMin = 100;
 
 /**
  * Adds a report, and keeps the samples of the last minute since the member's latest start. Returns no samples if the member didn't
- * respond, or runs a release that doesn't report its cache.
+ * respond.
  */
 export function withReport(samples: readonly CacheSample[], report?: MemberHealth): readonly CacheSample[] {
   const { startTime, uptime, gauges = {} } = report ?? {};
-  if (!startTime || !uptime || gauges['record_cache_limit_bytes'] === undefined) return [];
+  if (!startTime || !uptime) return [];
   const latest = {
     startMs: timestampMs(startTime),
     uptimeMs: durationMs(uptime),

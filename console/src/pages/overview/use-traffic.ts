@@ -1,6 +1,6 @@
 /**
  * Records every health response, whichever page requested it. The charts therefore also keep the history of a member that has
- * since died, or that runs a release without a history of its own.
+ * since died.
  */
 
 import { useQuery } from '@tanstack/react-query';
