@@ -82,7 +82,7 @@ export interface ProxyStep {
 /** Sets the scripted node's next responses. Requests after those succeed. */
 export interface ScriptStep {
   readonly script: readonly ScriptedReply[];
-  /** Makes the node report its own clock or the `cluster`'s. By default, it doesn't serve probes, like a 0.3.0 node. */
+  /** Makes the node report its own clock or the `cluster`'s. By default, it reports no clock. */
   readonly clock?: true | 'cluster' | undefined;
   /** Makes the node belong to the cluster with this UID. It rejects calls for other clusters without recording them. */
   readonly cluster?: string | undefined;
@@ -92,8 +92,8 @@ export interface ScriptStep {
   readonly holds?: number | undefined;
   /** Makes the node serve watches. A call uses one reply when it starts, and a new watch uses another after `synced`. */
   readonly interrupts?: true | undefined;
-  /** Makes the node report that the first of `members` leads. If it was `rolled-back` since, it rejects transactions in a stream. */
-  readonly leads?: 'current' | 'rolled-back' | undefined;
+  /** Makes the node report that the first of `members` leads, and serve transactions in streams. */
+  readonly leads?: true | undefined;
   /** Makes the node advertise these members as the replicas of every key. Each has an endpoint's address and a node's identity. */
   readonly members?: readonly { readonly at: string; readonly identity: NodeName | 'foreign' }[] | undefined;
 }
@@ -277,7 +277,7 @@ const step: z.ZodType<Step> = z.union([
   z.strictObject({
     script: z.array(reply),
     clock: z.union([z.literal(true), z.literal('cluster')]).optional(),
-    leads: z.enum(['current', 'rolled-back']).optional(),
+    leads: z.literal(true).optional(),
     cluster: z.string().optional(),
     freezes: z.literal(true).optional(),
     holds: z.number().int().positive().optional(),

@@ -16,7 +16,7 @@ const distantYear = fc.oneof(
   between(2, 270_000).map((year) => `-${pad(year, 6)}`),
 );
 
-/** Java 0.4.0 omitted the seconds on the full minute. */
+/** A stored time may omit the seconds on the full minute. */
 function seconds(digitsMax: number, mayOmit: boolean): fc.Arbitrary<string> {
   const fraction = fc.string({ unit: between(0, 9).map(String), maxLength: digitsMax });
   const any = fc

@@ -75,7 +75,7 @@ interface Features {
   readonly freezes?: boolean | undefined;
   readonly holds?: number | undefined;
   readonly interrupts?: boolean | undefined;
-  readonly leads?: 'current' | 'rolled-back' | undefined;
+  readonly leads?: true | undefined;
   readonly members?: readonly PlacementNode[] | undefined;
 }
 
@@ -151,8 +151,7 @@ export class ScriptedNode {
     probe: (_: unknown, call: CallContext): object => {
       const { cluster, hasClock, clockOffsetMicros = 0 } = this.#features;
       if (cluster !== undefined) call.trailer.set(clusterHeader, cluster);
-      if (hasClock) return { clockMicros: Math.floor(performance.now() * 1000 + clockOffsetMicros) };
-      return cluster === undefined ? reject(call, Code.UNIMPLEMENTED, 'unknown method', undefined) : {};
+      return hasClock ? { clockMicros: Math.floor(performance.now() * 1000 + clockOffsetMicros) } : {};
     },
     getPlacement: (_: unknown, call: CallContext): object => {
       const nodes = this.#features.members ?? reject(call, Code.UNIMPLEMENTED, 'unknown method', undefined);
@@ -276,13 +275,10 @@ export class ScriptedNode {
   }
 
   async *#transactions(requests: AsyncIterable<PipelineRequest>, call: CallContext): AsyncGenerator<object> {
-    const outcome =
-      this.#features.leads === 'current'
-        ? { result: { $case: 'transact', value: { applied: true } } }
-        : { status: { code: Code.INVALID_ARGUMENT, detail: { field: 'op' } } };
+    const result = { $case: 'transact', value: { applied: true } };
     for await (const { operations } of requests) {
       for (const { op } of operations) if (op?.$case === 'transact') this.#record('Pipeline', op.value, call);
-      yield { results: operations.map(({ id }) => ({ id, ...outcome })) };
+      yield { results: operations.map(({ id }) => ({ id, result })) };
     }
   }
 

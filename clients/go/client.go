@@ -234,7 +234,7 @@ func WithUpdateAttempts(n int) Option {
 }
 
 // WithTLS encrypts connections. config.RootCAs lists the CAs to trust, and config.Certificates identifies the client.
-// The default is plaintext, which is all that version 0.1 servers support.
+// The default is plaintext.
 func WithTLS(config *tls.Config) Option {
 	return func(o *options) { o.tls = config }
 }

@@ -39,7 +39,7 @@ type memberDial struct {
 
 // withheld records that the cluster has offered no members.
 func (d *discovery) withheld(table *kindredv1.GetPlacementResponse) {
-	reason := cmp.Or(table.GetDiscoveryOffReason(), "the cluster offers no members, and nodes before 0.6.0 don't report why")
+	reason := cmp.Or(table.GetDiscoveryOffReason(), "the cluster offers no members")
 	d.offReason.Store(&reason)
 	if table.GetDiscoveryWarning() {
 		d.warn(reason)

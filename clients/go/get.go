@@ -220,7 +220,7 @@ func unaryWrite[Request, Response any](
 	case *kindredv1.GetRequest, *kindredv1.PutRequest, *kindredv1.DeleteRequest, *kindredv1.UpdateRequest:
 		a.op.batchable = !isLeaseCall(request)
 	case *kindredv1.TransactRequest:
-		isTransaction, a.op.batchable = true, c.routing != nil && c.routing.batchesTransactions(op.key.bucketName())
+		isTransaction, a.op.batchable = true, true
 	}
 	err = c.run(ctx, a, func(ctx context.Context, a *attempts) (sent bool, err error) {
 		if unknown = a.unknown; unknown || isTransaction && a.count > 1 {

@@ -13,7 +13,7 @@ import (
 )
 
 var (
-	// Java 0.4.0 omitted the seconds on the full minute. Java also writes the seconds of an offset, and a region.
+	// A stored time may omit the seconds on the full minute. Java also writes the seconds of an offset, and a region.
 	javaTime = regexp.MustCompile(`^(\d{4}-\d\d-\d\dT\d\d:\d\d)(:[\d.]+)?(Z|[+-]\d\d:\d\d)(:\d\d)?(?:\[[^]]+])?$`)
 	// Every part of a negative duration has a sign.
 	javaDuration = regexp.MustCompile(`^PT(?:(?:\d+H)?(?:\d+M)?(?:[\d.]+S)?|(?:-\d+H)?(?:-\d+M)?(?:-[\d.]+S)?)$`)

@@ -184,7 +184,7 @@ func (m *monitor) tick() (again bool) {
 	return m.ticksLeft > 0
 }
 
-// isResponse reports whether a probe's status came from the node. Before 0.4.0, that status is UNIMPLEMENTED.
+// isResponse reports whether a probe's status came from the node.
 func isResponse(err error) bool {
 	return !slices.Contains([]codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Unknown}, status.Code(err))
 }

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
@@ -259,7 +258,7 @@ func (r *regions) probe(ctx context.Context, e *endpoint) (health nodeHealth, ok
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err != nil && status.Code(err) != codes.Unimplemented {
+	if err != nil {
 		r.problems[e.address] = status.Convert(err).Message()
 		return health, false
 	}

@@ -362,8 +362,8 @@ func (u *update) send(ctx context.Context, change Change) (*WriteResult, error) 
 // expiryOfWrite returns the expiry option for the next put, or nil for the bucket's TTL.
 //
 // For WithKeptExpiry, it asks the server to keep the key's current expiration time. The latest time that the update
-// read applies if the value is gone by then, or if the server is older than 0.8.0. A linearizable key needs no such
-// fallback, because its put fails if the value is gone.
+// read applies if the value is gone by then. A linearizable key needs no such fallback, because its put fails if the
+// value is gone.
 func (u *update) expiryOfWrite() PutOption {
 	if _, kept := u.expiry.(keepExpiryOption); !kept {
 		return u.expiry

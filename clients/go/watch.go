@@ -2,18 +2,14 @@ package kindred
 
 import (
 	"context"
-	"errors"
 	"iter"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
-
-var errNoExpiry = errors.New("the node cannot report expiry; upgrade it to release 0.4.0 or later")
 
 // A WatchOption configures a [Watch].
 type WatchOption interface {
@@ -133,10 +129,6 @@ func (w *Watch) All(ctx context.Context) iter.Seq2[WatchEvent, error] {
 		if err == nil {
 			op := operation{name: "watch", spread: true}
 			err = follow(ctx, w.client, op, watchKind, w.open, func(m *kindredv1.WatchResponse) bool {
-				if w.request.GetReportExpiry() && !m.GetReportExpiry() {
-					yield(nil, notStarted(operation{name: "watch"}, codes.Unimplemented, errNoExpiry))
-					return false
-				}
 				for _, event := range eventsOf(m) {
 					if !yield(event, nil) {
 						return false

@@ -40,7 +40,7 @@ TRANSIENT = (
 )
 
 
-def test_reasons_are_those_of_earlier_releases() -> None:
+def test_no_reason_is_added() -> None:
     """A new member would fail the type check of programs that match on every reason."""
     assert max(reason.value for reason in Reason) == 31
 

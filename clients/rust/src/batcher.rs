@@ -240,11 +240,6 @@ impl InFlight<'_> {
             return Ok(None);
         };
         let proto::OperationResult { status, result, .. } = response?;
-        // A node that was rolled back to an earlier release takes no transactions in a stream.
-        let detail = status.as_ref().and_then(|it| it.detail.as_ref());
-        if detail.is_some_and(|it| it.field == "op") {
-            return Ok(None);
-        }
         match status.map(status::of_item) {
             // The token that opened the stream may have expired, so let the call present its own.
             Some(status) if status.code() == Code::Unauthenticated => Ok(None),

@@ -41,7 +41,7 @@ impl DiscoveryStatus {
     /// Records the response to a placement request that listed the client's endpoints.
     pub(crate) fn fetched(&self, response: &GetPlacementResponse) {
         let is_off = response.nodes.iter().all(|node| node.identity.is_none());
-        let unknown = "the cluster offers no members, and nodes before 0.6.0 don't report why";
+        let unknown = "the cluster offers no members";
         let reason = response.discovery_off_reason.as_deref().unwrap_or(unknown);
         let reason = is_off.then(|| reason.to_owned());
         if response.discovery_warning() {

@@ -177,8 +177,7 @@ impl Acquire {
         }
     }
 
-    /// Waits in the lock's queue. Returns false if the call fails, as it does on a server without queues. The next put
-    /// reports any problem that lasts.
+    /// Waits in the lock's queue. Returns false if the call fails. The next put reports any problem that lasts.
     async fn wait_for_turn(&self, waiter_id: &str) -> bool {
         self.call_queue(waiter_id.to_owned(), false).await
     }

@@ -25,7 +25,7 @@ const IDLE_TICKS_MAX: u32 = 10;
 /// Fewer bytes in a tick aren't progress, because a proxy in front of a frozen node still sends control frames.
 const PROGRESS_BYTES_MIN: usize = 1024;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Any other status comes from the node. Before 0.4.0, it is `Unimplemented`.
+/// Any other status comes from the node.
 pub(crate) const SILENT_CODES: [Code; 4] = [
     Code::Unavailable,
     Code::DeadlineExceeded,

@@ -393,12 +393,6 @@ impl Router {
         }
     }
 
-    /// Returns true if the nodes accept the bucket's transactions in a stream.
-    pub(crate) fn batches_transactions(&self, bucket: &str) -> bool {
-        let placement = self.known(bucket).and_then(|table| table.placement());
-        placement.is_some_and(|it| it.first_leads)
-    }
-
     /// Fetches the bucket's table again if a response reports a different map version, or if the table has expired.
     pub(crate) fn layout_seen(&self, client: &Client, bucket: &str, topology_epoch: u64) {
         let is_other = |placement: Arc<Placement>| {

@@ -8,7 +8,6 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
-use tonic::Code;
 
 use crate::cluster_choice::ClusterChoice;
 use crate::connection::{Connection, Endpoint};
@@ -315,9 +314,6 @@ impl Regions {
         let mut stub = TopologyServiceClient::new(connection.transport.clone());
         match stub.get_topology(GetTopologyRequest::default()).await {
             Ok(response) => Ok(response.into_inner()),
-            Err(status) if status.code() == Code::Unimplemented => {
-                Ok(GetTopologyResponse::default())
-            }
             Err(status) => Err(retry::failure(Kind::Read, &connection, status)
                 .message()
                 .to_owned()),

@@ -333,10 +333,6 @@ where
     if replica.is_none() && endpoints.are_busy() {
         replica = endpoints.next_listed();
     }
-    let router = client.inner.router.as_ref();
-    if matches!(resend, Resend::Transaction { .. }) {
-        may_batch &= router.is_some_and(|it| it.batches_transactions(&key.bucket));
-    }
     run_attempts(
         kind,
         budget,

@@ -181,7 +181,7 @@ mod tests {
 
     /// A new variant would break programs that match on every reason.
     #[test]
-    fn the_reasons_are_those_of_earlier_releases() {
+    fn no_reason_is_added() {
         assert!((32..1000).all(|number| ErrorReason::try_from(number).is_err()));
     }
 }

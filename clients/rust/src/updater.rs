@@ -29,8 +29,8 @@ pub(crate) struct UpdateOptions {
 
 /// Returns the expiry that preserves the expiration of the values in `found`, or `None` if there are no values.
 ///
-/// It is the fallback for `inherits_expiry`, and applies if the values are gone when the write arrives, or if the server
-/// is older than 0.8.0. A linearizable write doesn't need a time, because it fails if the key has changed.
+/// It is the fallback for `inherits_expiry`, and applies if the values are gone when the write arrives. A linearizable
+/// write doesn't need a time, because it fails if the key has changed.
 fn kept_expiry(found: &GetResult) -> Option<put_request::Expiry> {
     let times: Option<Vec<SystemTime>> = match found {
         GetResult::Absent(_) => return None,

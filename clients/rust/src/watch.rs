@@ -3,15 +3,14 @@
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::{Context as TaskContext, Poll, ready};
+use std::task::{Context as TaskContext, Poll};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures_core::Stream;
-use tonic::{Code, Status, Streaming};
+use tonic::{Status, Streaming};
 
 use crate::connection::{MESSAGE_BYTES_MAX, Transport};
-use crate::error::Kind;
 use crate::proto::watch_request::Target;
 use crate::proto::watch_service_client::WatchServiceClient;
 use crate::proto::{WatchRequest, WatchResponse};
@@ -136,13 +135,7 @@ impl Watch {
 
     /// Returns the events. The watch starts when they are first polled.
     pub fn events(self) -> WatchEvents {
-        let split = if self.request.report_expiry() {
-            split_expiring
-        } else {
-            split
-        };
         WatchEvents {
-            has_failed: false,
             begun_at: self.request.resume_token.clone(),
             items: Items::of(self.client, self.request, split),
         }
@@ -165,15 +158,7 @@ impl fmt::Debug for Watch {
     }
 }
 
-fn split_expiring(message: &mut WatchResponse) -> Vec<Result<WatchEvent, Error>> {
-    if message.report_expiry() {
-        return split(message);
-    }
-    let problem = "the node can't report expiry: upgrade it to release 0.4.0 or later";
-    vec![Err(Error::local(Kind::Read, Code::Unimplemented, problem))]
-}
-
-fn split(message: &mut WatchResponse) -> Vec<Result<WatchEvent, Error>> {
+fn split(message: &mut WatchResponse) -> Vec<WatchEvent> {
     let changes = std::mem::take(&mut message.changes).into_iter();
     let gap = message.gap.then_some(WatchEvent::Gap);
     let synced = message.synced.then_some(WatchEvent::Synced);
@@ -185,7 +170,6 @@ fn split(message: &mut WatchResponse) -> Vec<Result<WatchEvent, Error>> {
             })
         }))
         .chain(synced)
-        .map(Ok)
         .collect()
 }
 
@@ -219,8 +203,7 @@ impl Resumable for WatchRequest {
 /// A [`Stream`] of watch events that ends only after an error. Dropping it ends the watch.
 #[must_use = "a watch does nothing until its events are polled"]
 pub struct WatchEvents {
-    items: Items<WatchResponse, Result<WatchEvent, Error>>,
-    has_failed: bool,
+    items: Items<WatchResponse, WatchEvent>,
     begun_at: Bytes,
 }
 
@@ -254,12 +237,7 @@ impl Stream for WatchEvents {
     type Item = Result<WatchEvent, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, task: &mut TaskContext<'_>) -> Poll<Option<Self::Item>> {
-        if self.has_failed {
-            return Poll::Ready(None);
-        }
-        let event = ready!(self.items.poll_next(task)).map(|event| event?);
-        self.has_failed = matches!(event, Some(Err(_)));
-        Poll::Ready(event)
+        self.items.poll_next(task)
     }
 }
 

@@ -87,8 +87,7 @@ export class Batcher implements StreamOwner {
   failureOf(outcome: Exclude<StreamOutcome, { kind: 'succeeded' }>): Failure | undefined {
     switch (outcome.kind) {
       case 'failed':
-        // A node that was rolled back to an earlier release takes no transactions in a stream.
-        return outcome.failure.detail?.field === 'op' ? undefined : outcome.failure;
+        return outcome.failure;
       case 'unauthenticated':
         return undefined;
       case 'interrupted':

@@ -40,10 +40,10 @@ export interface DeletePrefixResult {
 const TIMEOUT_MS_DEFAULT = 24 * 60 * 60 * 1000;
 const CLEAR_ATTEMPTS_MAX = 3;
 
-/** Some keys couldn't be deleted. Nodes before 0.6.0 also report this for keys that changed during the deletion. */
+/** Some keys couldn't be deleted, for example because too few of their replicas responded. */
 class KeysRemainError extends KindredError {}
 
-/** Deletes a prefix for an adapter, whose callers expect `clear` to succeed while other requests are writing. */
+/** Deletes a prefix for an adapter, whose callers don't expect to call `clear` again after a transient failure. */
 export async function clearPrefix(
   bucket: { deletePrefix(prefix: Key): Promise<number> },
   prefix: Key,

@@ -21,7 +21,7 @@ export class DiscoveryStatus {
   fetched({ nodes, discoveryOffReason, discoveryWarning }: GetPlacementResponse): void {
     this.#notOffered = nodes.some(({ identity }) => identity !== undefined)
       ? undefined
-      : (discoveryOffReason ?? "the cluster offers no members, and nodes before 0.6.0 don't report why");
+      : (discoveryOffReason ?? 'the cluster offers no members');
     if (discoveryWarning === true) this.#warn(this.#notOffered);
   }
 

@@ -133,8 +133,7 @@ export class KeyCalls {
     options: CallOptions,
   ): Promise<TransactResponse> {
     const { endpoints, attempts, routing } = this.#deps;
-    const mayBatch =
-      first !== undefined && this.#mayBatch(options) && routing.batchesTransactions(first.bucket);
+    const mayBatch = first !== undefined && this.#mayBatch(options);
     const position = mayBatch ? attempts.nextRunPosition() : undefined;
     let valueBytes = 0;
     for (const { op } of request.mutations)

@@ -11,7 +11,7 @@ import { type Deferred, deferred, resolvedOrAborted } from './waiting.ts';
 const TICK_MS = 100;
 const IDLE_TICKS_MAX = 10;
 const PROBE_TIMEOUT_MS = 1000;
-/** Any other status comes from the node. Before 0.4.0, it is UNIMPLEMENTED. */
+/** Any other status comes from the node. */
 const SILENT_CODES: readonly string[] = ['UNAVAILABLE', 'DEADLINE_EXCEEDED', 'CANCELLED', 'UNKNOWN'];
 
 export const UNRESPONSIVE = 'the node stopped responding';

@@ -1,6 +1,6 @@
 /** Learns the region of each endpoint, and keeps a client that has a `region` option within one region. */
 
-import { ClientError, Status } from 'nice-grpc';
+import { ClientError } from 'nice-grpc';
 import type { Attempts } from './attempts.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
 import { unknownRegion } from './failover.ts';
@@ -141,10 +141,8 @@ export class Regions {
           this.#regionOf.set(node.address, node.datacenter);
       }
     } catch (error) {
-      if (!(error instanceof ClientError && error.code === Status.UNIMPLEMENTED)) {
-        this.#problems.set(address, error instanceof ClientError ? error.details : 'no response');
-        return undefined;
-      }
+      this.#problems.set(address, error instanceof ClientError ? error.details : 'no response');
+      return undefined;
     }
     const { region = '', ready = false, lags = [] } = status ?? {};
     this.#regionOf.set(address, region);

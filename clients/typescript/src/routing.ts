@@ -196,11 +196,6 @@ export class Routing {
       this.#refresh(known);
   }
 
-  /** Reports whether the nodes accept the bucket's transactions in a stream. */
-  batchesTransactions(bucket: string): boolean {
-    return this.#buckets.get(bucketOf(bucket))?.table?.firstLeads === true;
-  }
-
   /** Returns a key's placement, fetching the table if necessary. Throws KindredError, or Error for an unknown hash function. */
   async place(bucket: string, key: Key): Promise<KeyPlacement> {
     const known = this.#bucket(bucket);

@@ -2,8 +2,8 @@
  * The stored form of an Express session, in which each attribute is a last-write-wins register.
  *
  * The data is the session's plain JSON, and the metadata says in which generation each attribute last changed. A save increments the
- * generation, whereas a touch doesn't. Releases before 0.6.0 read the same data and write only the generation. Their saves therefore
- * count as replacing the whole session.
+ * generation, whereas a touch doesn't. A stored session may have only the generation in its metadata. Its save then counts as
+ * replacing the whole session.
  */
 
 import { cookieOf, isSameCookie } from './session-cookie.ts';

@@ -285,8 +285,8 @@ class Update {
 }
 
 /**
- * Asks the server to keep the key's current expiration time. The time that was read applies if the value is gone by then, or if the server
- * is older than 0.8.0. A linearizable key needs no such fallback, because its write fails if the value is gone.
+ * Asks the server to keep the key's current expiration time. The time that was read applies if the value is gone by then.
+ * A linearizable key needs no such fallback, because its write fails if the value is gone.
  */
 function keptExpiry(found: GetResult): Expiry & { readonly [inheritsExpiry]: true } {
   const times = versionsOf(found)

@@ -1,5 +1,5 @@
 import { checkOptions, shapes } from './check-options.ts';
-import { InvalidArgument, KindredError } from './error.ts';
+import { InvalidArgument } from './error.ts';
 import { prepared } from './failure.ts';
 import {
   FoundKey,
@@ -111,8 +111,7 @@ export class Watch implements AsyncIterable<WatchEvent> {
       ({ watch }, call) => watch.watch(this.#request, call),
       this.#calls.watchQueue,
     );
-    for await (const { gap, changes, synced, resumeToken, completeUntil, reportExpiry } of messages) {
-      if (this.#request.reportExpiry && !reportExpiry) throw expiryUnsupported();
+    for await (const { gap, changes, synced, resumeToken, completeUntil } of messages) {
       if (gap) yield { kind: 'gap' };
       for (const change of changes) yield new KeyChange(change);
       if (synced) yield { kind: 'synced' };
@@ -128,16 +127,4 @@ function targetOf(bucket: string, { key, ...range }: WatchOptions): WatchRequest
   if (range.prefix !== undefined || range.start !== undefined || range.end !== undefined)
     throw new InvalidArgument('target', 'set a key or a range, not both');
   return { $case: 'key', value: wireKey(bucket, key) };
-}
-
-function expiryUnsupported(): KindredError {
-  return new KindredError('the node cannot report expiry; upgrade it to release 0.4.0 or later', {
-    code: 'UNIMPLEMENTED',
-    outcome: 'NONE',
-    safeToRetry: true,
-    attempts: 1,
-    endpoint: undefined,
-    detail: undefined,
-    requestId: undefined,
-  });
 }

@@ -68,8 +68,8 @@ test('a typed touch that loses a race does not write a single version back', asy
 });
 
 test('a response that omits the result of the condition is an error', async () => {
-  const old = await node({ put: stored });
-  const error = await failureOf(clientOf([old]).putIfAbsent('b', 'k', 'mine', { attempts: 1 }));
+  const faulty = await node({ put: stored });
+  const error = await failureOf(clientOf([faulty]).putIfAbsent('b', 'k', 'mine', { attempts: 1 }));
   expect(error.outcome).toBe('UNKNOWN');
 });
 

@@ -35,7 +35,7 @@ async function clientOffered(
 test.each([
   [{ discoveryOffReason: 'a stale endpoint', discoveryWarning: true }, /^a stale endpoint$/, 1],
   [{ discoveryOffReason: 'a proxy' }, /^a proxy$/, 0],
-  [{}, /before 0\.6\.0/, 0],
+  [{}, /^the cluster offers no members$/, 0],
 ])('reports why the cluster offers no members, and warns at most once: %j', async (off, problem, count) => {
   const warn = warnings();
   const client = await clientOffered(undefined, off);

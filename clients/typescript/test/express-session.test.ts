@@ -434,14 +434,14 @@ describe('siblings', () => {
     expect(await get(id)).toMatchObject({ ...many, user: 'anna' });
   });
 
-  test('a save merges with a concurrent one by release 0.5.0, which can read the result', async () => {
+  test('a save merges with a concurrent one whose metadata has only a generation', async () => {
     const { ann, key } = await loggedIn();
-    const asReleased = (data: object, generation: string): Value =>
+    const withGeneration = (data: object, generation: string): Value =>
       new Value(JSON.stringify(data), { contentType: 'application/json', metadata: { generation } });
     const data = (await stored(key)).json<SessionData>();
-    await server.client.update('default', key, () => asReleased(data, '7'));
+    await server.client.update('default', key, () => withGeneration(data, '7'));
     const ours = await savedElsewhere(key, () => ann('/theme/dark'));
-    await race(key, [ours, asReleased({ ...data, user: 'anna' }, '8')]);
+    await race(key, [ours, withGeneration({ ...data, user: 'anna' }, '8')]);
     expect(await ann('/user')).toBe('anna');
     const merged = await stored(key);
     expect(merged.json()).toEqual({ cookie: expect.anything(), user: 'anna', theme: 'dark' });

@@ -321,9 +321,6 @@ def _reply_of(result: Any, field: str) -> Any:
         return copy
     if not result.status.code:
         return _MALFORMED
-    if result.status.detail.field == "op":
-        # A node that was rolled back to an earlier release takes no transactions in a stream.
-        return UNSENT
     failure = from_item_status(result.status)
     # The token that opened the stream may have expired, so let the call present the current one.
     return UNSENT if failure.code is grpc.StatusCode.UNAUTHENTICATED else failure

@@ -8,7 +8,7 @@ from kindred._channels import log
 from kindred.v1.topology_pb2 import GetPlacementResponse
 
 TURNED_OFF = "direct routing is turned off in this client"
-_NO_REASON = "the cluster offers no members, and nodes before 0.6.0 don't report why"
+_NO_REASON = "the cluster offers no members"
 _UNREACHABLE_AFTER_S = 3.0
 
 

@@ -39,7 +39,7 @@ _BROKEN = re.compile(
     "Internal error from Core|RST_STREAM|Stream removed|GOAWAY|[Ss]ocket|[Cc]onnection|[Tt]ransport"
     "|Broken pipe|recvmsg"
 )
-# A probe with any other status has reached the node. Before 0.4.0, that status is UNIMPLEMENTED.
+# A probe with any other status has reached the node.
 SILENT_CODES = frozenset({"UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED", "UNKNOWN"})
 _TOO_LARGE_FOR_PROXY = re.compile(r"status\D{0,10}413\b")
 _SOMETIMES_BROKEN = frozenset({grpc.StatusCode.CANCELLED, grpc.StatusCode.INTERNAL, grpc.StatusCode.UNKNOWN})

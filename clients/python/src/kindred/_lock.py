@@ -140,7 +140,7 @@ def take(
 ) -> Steps[Holding]:
     """Waits until the lock is free and acquires it. Transient failures don't end the wait.
 
-    `wait_for_turn` returns False if its time is up or the call fails, as it does on a server without queues.
+    `wait_for_turn` returns False if its time is up or the call fails.
     """
     check_given(holder=holder)
     check("renew", renew)

@@ -347,7 +347,7 @@ class Operations:
         is_routed = not pipelined and key is not None and method != "GetWriteOutcome"
         to_leader = bool(is_routed and request_id and tables and tables.led.get(name))
         is_transaction = method == "Transact"
-        batchable = self._batching and is_routed and method in FIELDS and (to_leader or not is_transaction)
+        batchable = self._batching and is_routed and method in FIELDS
         listed = self.listed if is_routed else None
         if listed is not None and key is not None:
             if listed.should_fetch(name, now):

@@ -218,10 +218,8 @@ class Regions:
 
     def _learn(self, address: str, reply: GetTopologyResponse | Failure) -> NodeHealth | None:
         if isinstance(reply, Failure):
-            if reply.code is not grpc.StatusCode.UNIMPLEMENTED:
-                self._problems[address] = reply.message
-                return None
-            reply = GetTopologyResponse()
+            self._problems[address] = reply.message
+            return None
         self._report_unknown(reply.topology.nodes)
         status = reply.region_status
         with self._lock:

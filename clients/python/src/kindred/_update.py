@@ -289,8 +289,8 @@ def _store(
 def _expire_time(seen: GetResult) -> datetime | None:
     """Returns the fallback for `inherits_expiry`, or None to send `keep_expiry`.
 
-    The time that was read applies if the value is gone when the write arrives, or if the server is older than
-    0.8.0. A linearizable key needs no fallback, because its write fails if the value is gone.
+    The time that was read applies if the value is gone when the write arrives. A linearizable key needs no
+    fallback, because its write fails if the value is gone.
     """
     times = [version.expire_time for version in versions_of(seen) if not version.deleted]
     if seen.revision is not None or None in times:

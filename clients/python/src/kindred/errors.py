@@ -44,7 +44,7 @@ class Reason(enum.Enum):
     OPERATION_UNKNOWN = 26
     OPERATION_RUNNING = 27
     NOT_READY = 28
-    """Some nodes are down or running an older release, so the cluster can't store this kind of data yet."""
+    """The cluster isn't ready for this kind of request. No request currently fails for this reason."""
     RESUME_INVALID = 29
     REQUEST_FORGOTTEN = 30
     """The retry came too late to determine whether the first attempt was applied."""

@@ -7,13 +7,11 @@ from dataclasses import dataclass
 from datetime import datetime, timezone
 from typing import TypeAlias
 
-import grpc
-
 from kindred import _asyncio, _blocking, _wire
 from kindred._checks import check_options, wrong_type
 from kindred._operations import Operations
 from kindred._streams import ResumedStream, key_range, token_bytes
-from kindred.errors import InvalidRequestError, KindredError
+from kindred.errors import InvalidRequestError
 from kindred.options import Consistency, WatchOptions
 from kindred.v1 import types_pb2, watch_pb2
 from kindred.values import KeyState
@@ -93,11 +91,6 @@ class BaseWatch(ResumedStream[WatchEvent]):
         return self._operations.endpoints.pick_least_loaded(load, self._tried)
 
     def _items_of(self, message: watch_pb2.WatchResponse) -> Iterable[WatchEvent]:
-        if self._request.report_expiry and not message.report_expiry:
-            raise KindredError(
-                "the node cannot report expiry; upgrade it to release 0.4.0 or later",
-                code=grpc.StatusCode.UNIMPLEMENTED,
-            )
         if message.gap:
             yield Gap()
         for change in message.changes:

@@ -14,9 +14,6 @@ pub struct Key {
     pub key: ::prost::bytes::Bytes,
     /// The key group, 1 to 255 bytes. All keys in a group are stored on the same replicas, in byte order. If this field is
     /// unset or empty, the key has no group.
-    ///
-    /// The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
-    /// supports groups. Once such a write succeeds, you can't downgrade to an earlier release.
     #[prost(bytes="bytes", optional, tag="3")]
     pub group: ::core::option::Option<::prost::bytes::Bytes>,
     /// The key within the group. Set it if and only if you set `group`. It must be at least 1 byte long, and the combined
@@ -735,8 +732,8 @@ pub enum ErrorReason {
     /// The node is already running the maximum number of operations of this kind: one repair, eight barriers, or one range
     /// deletion for each identity and bucket. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
     OperationRunning = 27,
-    /// Some members can't store this kind of data yet, because they are down or are running an earlier release. The error
-    /// message lists those members. Code: `FAILED_PRECONDITION`.
+    /// The cluster isn't ready for this kind of request. No request currently fails for this reason. Code:
+    /// `FAILED_PRECONDITION`.
     NotReady = 28,
     /// A resume token is corrupt, or belongs to a different request or cluster. Start over without a token. Code:
     /// `INVALID_ARGUMENT`.
@@ -915,8 +912,7 @@ pub struct GetBucketResponse {
     /// The bucket and its settings.
     #[prost(message, optional, tag="1")]
     pub bucket: ::core::option::Option<Bucket>,
-    /// The maximum number of members and fields of a CRDT, from the `data_types.members_max` setting. Releases before
-    /// 0.5.0 don't set it.
+    /// The maximum number of members and fields of a CRDT, from the `data_types.members_max` setting.
     #[prost(uint32, optional, tag="2")]
     pub max_members: ::core::option::Option<u32>,
 }
@@ -996,17 +992,16 @@ pub struct ProbeRequest {
 /// The response to a probe.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProbeResponse {
-    /// The cluster's logical clock in microseconds, for `WriteOptions.start_by_micros`. It is unset if any member may run
-    /// a release before 0.4.0, or if the members' clocks are too far apart. In that case, don't resend a write while an
-    /// earlier attempt is in flight.
+    /// The cluster's logical clock in microseconds, for `WriteOptions.start_by_micros`. It is unset if the members' clocks
+    /// are too far apart. In that case, don't resend a write while an earlier attempt is in flight.
     #[prost(uint64, optional, tag="1")]
     pub clock_micros: ::core::option::Option<u64>,
     /// A hash of the cluster ID, the node ID and the random ID of the node's store. It is positive, and differs even between
-    /// clusters that have the same configuration. Releases before 0.5.0 don't set it. See `PlacementNode.identity`.
+    /// clusters that have the same configuration. See `PlacementNode.identity`.
     #[prost(uint64, optional, tag="2")]
     pub identity: ::core::option::Option<u64>,
     /// For a `second` probe: true if the node hasn't received the waiting probe, or any other bytes on its connection
-    /// since you last asked. Releases up to 0.6.0 never set it.
+    /// since you last asked.
     #[prost(bool, optional, tag="3")]
     pub connection_silent: ::core::option::Option<bool>,
 }
@@ -1047,7 +1042,7 @@ pub struct Node {
     /// if the skew is not known yet.
     #[prost(message, optional, tag="9")]
     pub clock_skew: ::core::option::Option<::prost_types::Duration>,
-    /// The release that the node runs, such as `0.1.0`. It is empty if the release is not known yet.
+    /// The release that the node runs, such as `0.9.0`. It is empty if the release is not known yet.
     #[prost(string, tag="10")]
     pub version: ::prost::alloc::string::String,
     /// When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
@@ -1113,7 +1108,7 @@ pub struct GetTopologyResponse {
     /// constantly, so `WatchTopology` doesn't report it.
     #[prost(message, optional, tag="2")]
     pub region_status: ::core::option::Option<RegionStatus>,
-    /// The time according to the responding node and its peers. Releases before 0.6.0 don't set it.
+    /// The time according to the responding node and its peers.
     #[prost(message, optional, tag="3")]
     pub cluster_time: ::core::option::Option<ClusterTime>,
 }
@@ -1249,7 +1244,7 @@ pub struct GetPlacementResponse {
     #[prost(uint32, repeated, tag="6")]
     pub homes: ::prost::alloc::vec::Vec<u32>,
     /// A description of why the client should keep to `GetPlacementRequest.endpoints`. It is unset if the client may
-    /// connect to other nodes. Releases before 0.6.0 never set it.
+    /// connect to other nodes.
     #[prost(string, optional, tag="7")]
     pub discovery_off_reason: ::core::option::Option<::prost::alloc::string::String>,
     /// Whether the client should log `discovery_off_reason` as a warning, because it is likely to be a mistake or to
@@ -1257,8 +1252,8 @@ pub struct GetPlacementResponse {
     #[prost(bool, optional, tag="8")]
     pub discovery_warning: ::core::option::Option<bool>,
     /// Whether the first replica of each partition is its preferred leader. If so, you save a network hop by sending writes
-    /// and transactions to that replica, and every node accepts `Operation.transact`. It is set only for a linearizable
-    /// bucket, and only if no member runs release 0.6.0 or earlier.
+    /// and transactions to that replica, and every node accepts `Operation.transact`. It is true for a linearizable
+    /// bucket, and unset for any other.
     #[prost(bool, optional, tag="9")]
     pub first_leads: ::core::option::Option<bool>,
 }
@@ -1283,8 +1278,7 @@ pub struct PlacementNode {
     /// with `ERROR_REASON_NODE_DRAINING`, even if gRPC has reconnected in the meantime.
     ///
     /// It is unset if the client should keep to `GetPlacementRequest.endpoints`, for example because one of them is a proxy
-    /// or because the node is in another region. The `listen.discovery` setting controls this. Releases before 0.5.0 never
-    /// set it.
+    /// or because the node is in another region. The `listen.discovery` setting controls this.
     #[prost(uint64, optional, tag="4")]
     pub identity: ::core::option::Option<u64>,
 }
@@ -1473,8 +1467,8 @@ pub struct MemberHealth {
     /// The ID of the member.
     #[prost(string, tag="1")]
     pub node_id: ::prost::alloc::string::String,
-    /// Why the member didn't respond: `UNAVAILABLE` if it is down, `DEADLINE_EXCEEDED` if it took more than a second, or
-    /// `UNIMPLEMENTED` if it runs an earlier release. If this field is set, all following fields are empty.
+    /// Why the member didn't respond: `UNAVAILABLE` if it is down, or `DEADLINE_EXCEEDED` if it took more than a second.
+    /// If this field is set, all following fields are empty.
     #[prost(message, optional, tag="2")]
     pub error: ::core::option::Option<ItemStatus>,
     /// When the member's process started. The counters restart at 0 whenever this value changes.
@@ -1516,10 +1510,10 @@ pub struct MemberHealth {
     /// The member's region and replication lag. It is unset if the cluster has no regions.
     #[prost(message, optional, tag="14")]
     pub region_status: ::core::option::Option<RegionStatus>,
-    /// The member's recent traffic. It is unset unless it was requested and the member runs release 0.4.0 or later.
+    /// The member's recent traffic. It is unset unless it was requested.
     #[prost(message, optional, tag="15")]
     pub history: ::core::option::Option<TrafficHistory>,
-    /// The member's share of each bucket. It is unset unless it was requested and the member runs release 0.4.0 or later.
+    /// The member's share of each bucket. It is unset unless it was requested.
     #[prost(message, optional, tag="16")]
     pub bucket_usage: ::core::option::Option<BucketUsage>,
 }
@@ -1844,9 +1838,6 @@ pub struct PutRequest {
     /// minutes if it covers none. A write that was made since then wins over the put. The replica first reads a quorum,
     /// so that an earlier write with this option wins too. This option requires a context. In other buckets, a put with a
     /// context always preserves later writes. Default: false.
-    ///
-    /// Releases before 0.5.0 ignore this field, so check `Node.version` first. Later releases fail the call with
-    /// `FAILED_PRECONDITION` (`NOT_READY`) until they know that no member runs such a release.
     #[prost(bool, optional, tag="12")]
     pub keeps_later: ::core::option::Option<bool>,
     /// A random ID of up to 64 characters that gives this put a place in the queue of a lock. It applies only to a put
@@ -1862,7 +1853,7 @@ pub struct PutRequest {
     /// even of those that `context` doesn't cover. `expiry` then applies only if the key has no value left. If a touch
     /// has made a value expire since `context` was read, the new version is expired too. Default: false.
     ///
-    /// Set this field in a read-modify-write, and set `expiry` to what you have read. Releases before 0.8.0 ignore it.
+    /// Set this field in a read-modify-write, and set `expiry` to what you have read.
     #[prost(bool, optional, tag="14")]
     pub inherits_expiry: ::core::option::Option<bool>,
     /// Which versions the write replaces. Default: a blind write in the bucket's default mode.
@@ -1903,8 +1894,7 @@ pub mod put_request {
         /// never expires if there is no value to replace. If you set this field, it must be true.
         #[prost(bool, tag="8")]
         KeepExpiry(bool),
-        /// Stores a version that never expires, even if the bucket has a default TTL. If you set this field, it must be
-        /// true. In a bucket with a default TTL, it requires release 0.5.0 or later: see `keeps_later`.
+        /// Stores a version that never expires, even if the bucket has a default TTL. If you set this field, it must be true.
         #[prost(bool, tag="11")]
         Never(bool),
     }
@@ -2085,15 +2075,13 @@ pub struct TouchRequest {
     /// The write options. Default: the bucket's settings.
     #[prost(message, optional, tag="6")]
     pub options: ::core::option::Option<WriteOptions>,
-    /// When the key expires. Required. The touch replaces the current expiration time, even with an earlier one. In
-    /// linearizable buckets, a leader that runs a release before 0.6.0 only extends the key's lifetime.
+    /// When the key expires. Required. The touch replaces the current expiration time, even with an earlier one.
     #[prost(oneof="touch_request::Expiry", tags="2, 3, 4")]
     pub expiry: ::core::option::Option<touch_request::Expiry>,
 }
 /// Nested message and enum types in `TouchRequest`.
 pub mod touch_request {
-    /// When the key expires. Required. The touch replaces the current expiration time, even with an earlier one. In
-    /// linearizable buckets, a leader that runs a release before 0.6.0 only extends the key's lifetime.
+    /// When the key expires. Required. The touch replaces the current expiration time, even with an earlier one.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Expiry {
         /// How long after the touch the key expires, as measured by the cluster's time. The TTL must be greater
@@ -2401,8 +2389,7 @@ pub mod check {
         /// Requires that a counter is greater than or equal to a number. A missing counter counts as zero.
         #[prost(message, tag="3")]
         AtLeast(super::CounterBound),
-        /// Requires that a counter is less than or equal to a number. A missing counter counts as zero. Releases before
-        /// 0.6.0 reject the transaction with `INVALID_ARGUMENT`.
+        /// Requires that a counter is less than or equal to a number. A missing counter counts as zero.
         #[prost(message, tag="4")]
         AtMost(super::CounterBound),
     }
@@ -2518,8 +2505,7 @@ pub mod operation {
         /// Updates a CRDT.
         #[prost(message, tag="7")]
         Update(super::UpdateRequest),
-        /// Runs a transaction. Releases up to 0.6.0 reject it as an operation without `op`. See
-        /// `GetPlacementResponse.first_leads`.
+        /// Runs a transaction. See `GetPlacementResponse.first_leads`.
         #[prost(message, tag="10")]
         Transact(super::TransactRequest),
     }
@@ -2867,7 +2853,6 @@ pub struct LongRunning {
     /// A deletion reports `keys_seen`, `keys_deleted`, `keys_skipped` and `keys_left`. `keys_skipped` counts the keys that
     /// it preserved, because they were written concurrently or at or after `written_before`. `keys_left` counts the keys
     /// that it failed to delete, such as those with too few available replicas. Run the deletion again to remove them.
-    /// Releases up to 0.5.0 count both kinds in `keys_left`.
     ///
     /// A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
     /// A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
@@ -2955,7 +2940,7 @@ pub struct ListOperationsRequest {
     #[prost(bool, tag="1")]
     pub running_only: bool,
     /// Whether to list only the operations that the caller's identity has started, which doesn't require the permission
-    /// `inspect:*`. Releases up to 0.6.0 ignore this field. Default: false.
+    /// `inspect:*`. Default: false.
     #[prost(bool, optional, tag="2")]
     pub own_only: ::core::option::Option<bool>,
 }
@@ -3070,8 +3055,7 @@ pub struct WatchResponse {
     /// too old, the resumed watch starts with a gap.
     #[prost(bytes="bytes", tag="5")]
     pub resume_token: ::prost::bytes::Bytes,
-    /// Whether this watch reports expiry. It is true in every message if you set `WatchRequest.report_expiry`. Nodes
-    /// older than release 0.4.0 ignore that option and leave this field unset.
+    /// Whether this watch reports expiry. It is true in every message if you set `WatchRequest.report_expiry`.
     #[prost(bool, optional, tag="6")]
     pub report_expiry: ::core::option::Option<bool>,
 }

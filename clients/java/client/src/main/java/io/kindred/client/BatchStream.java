@@ -104,9 +104,6 @@ final class BatchStream extends CallStream {
     if (result.getStatus().getCode() == Status.Code.UNAUTHENTICATED.value()) {
       // The node authenticated the stream earlier, so let the call present its token again.
       call.notExecuted(Status.UNAUTHENTICATED);
-    } else if (result.getStatus().getDetail().getField().equals("op")) {
-      // A node that was rolled back to an earlier release takes no transactions in a stream.
-      call.notExecuted(Status.INVALID_ARGUMENT);
     } else {
       call.complete(result);
     }

@@ -60,7 +60,7 @@ public final class ConflictException extends KindredException {
    * @return the most recently read versions, sorted by dot
    */
   public List<Version> versions() {
-    return versions == null ? List.of() : versions;
+    return versions;
   }
 
   /**

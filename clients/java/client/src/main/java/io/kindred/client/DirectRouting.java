@@ -169,12 +169,6 @@ final class DirectRouting {
     }
   }
 
-  /** Returns true if the nodes accept the transactions of the key's bucket in a stream. */
-  boolean batchesTransactions(Key key) {
-    Table table = tables.get(key.place().bucket());
-    return table != null && table.placement != null && table.placement.firstLeads();
-  }
-
   /** Notes that a candidate is unusable, and returns false. */
   private boolean missed() {
     discovery.missed();

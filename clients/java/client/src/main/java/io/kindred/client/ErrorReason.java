@@ -58,9 +58,6 @@ public enum ErrorReason {
   WRITER_EXPIRED,
   /** The resume token is corrupt or belongs to another range or cluster. Restart without it. */
   RESUME_INVALID,
-  /**
-   * Some members can't store this kind of data yet, because they are down or running an earlier
-   * release.
-   */
+  /** The cluster isn't ready for this kind of request. No request currently fails this way. */
   NOT_READY
 }

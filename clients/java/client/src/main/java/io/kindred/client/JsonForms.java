@@ -28,7 +28,7 @@ import java.util.regex.Pattern;
 
 /**
  * The JSON forms of times, durations, bytes and doubles, as "JSON values" in
- * docs/reference/clients.md specifies. Each adapter also reads what earlier releases stored.
+ * docs/reference/clients.md specifies. Each adapter also reads the other stored forms.
  */
 final class JsonForms {
 
@@ -73,7 +73,7 @@ final class JsonForms {
     try {
       return Date.from(OffsetDateTime.parse(text.getAsString()).toInstant());
     } catch (DateTimeParseException e) {
-      // Release 0.4.0 stored Gson's own form, which is a local time in words.
+      // A stored date may have Gson's own form, which is a local time in words.
       return PLAIN.fromJson(text, Date.class);
     }
   }

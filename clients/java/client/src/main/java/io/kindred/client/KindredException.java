@@ -87,8 +87,7 @@ public class KindredException extends RuntimeException {
    * @return the detail, or empty for a connection or client-side failure
    */
   public Optional<ErrorDetail> detail() {
-    // Transient fields are null in an exception that release 0.2.0 serialized.
-    return detail == null ? Optional.empty() : detail;
+    return detail;
   }
 
   /**
@@ -98,7 +97,7 @@ public class KindredException extends RuntimeException {
    * @return the request ID, or empty for reads
    */
   public Optional<RequestId> requestId() {
-    return requestId == null ? Optional.empty() : requestId;
+    return requestId;
   }
 
   /**

@@ -28,8 +28,8 @@ final class LockTurn implements StreamObserver<WaitForLockResponse> {
   }
 
   /**
-   * Starts to wait. The result is false if the call fails, as it does on a server without queues.
-   * The next put reports any problem that lasts. Complete the future to cancel the call.
+   * Starts to wait. The result is false if the call fails. The next put reports any problem that
+   * lasts. Complete the future to cancel the call.
    */
   static CompletableFuture<Boolean> await(
       Engine engine, Context caller, Trace trace, Key key, String waiterId, boolean leave) {

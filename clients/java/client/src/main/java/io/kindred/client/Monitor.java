@@ -40,7 +40,7 @@ final class Monitor {
   /** Fewer bytes in a tick, such as the response to a probe, aren't progress. */
   private static final long PROGRESS_BYTES_MIN = 1024;
 
-  /** Any other status comes from the node. Before 0.4.0, it is UNIMPLEMENTED. */
+  /** Any other status comes from the node. */
   static final Set<Status.Code> SILENT_CODES =
       Set.of(
           Status.Code.UNAVAILABLE,

@@ -40,7 +40,7 @@ final class Placement {
     discoveryOffReason =
         table.hasDiscoveryOffReason()
             ? table.getDiscoveryOffReason()
-            : "the cluster offers no members, and nodes before 0.6.0 don't report why";
+            : "the cluster offers no members";
     warnsAboutDiscovery = table.getDiscoveryWarning();
     replicas = table.getHomesList().stream().mapToInt(Integer::intValue).toArray();
   }

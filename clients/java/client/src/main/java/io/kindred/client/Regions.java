@@ -2,7 +2,6 @@ package io.kindred.client;
 
 import io.grpc.ConnectivityState;
 import io.grpc.Context;
-import io.grpc.Status;
 import io.grpc.stub.StreamObserver;
 import io.kindred.client.FailoverPolicy.NodeHealth;
 import io.kindred.v1.GetTopologyRequest;
@@ -221,12 +220,8 @@ final class Regions {
 
           @Override
           public void onError(Throwable error) {
-            if (Status.fromThrowable(error).getCode() == Status.Code.UNIMPLEMENTED) {
-              onNext(GetTopologyResponse.getDefaultInstance());
-            } else {
-              problems.put(endpoint.address(), String.valueOf(error.getMessage()));
-              onCompleted();
-            }
+            problems.put(endpoint.address(), String.valueOf(error.getMessage()));
+            onCompleted();
           }
 
           @Override

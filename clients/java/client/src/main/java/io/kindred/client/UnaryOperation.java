@@ -253,9 +253,7 @@ final class UnaryOperation<Q, R, T> {
               && pipeline == null
               && !isLeaseCall()
               && engine.batching().isPresent()
-              && (transaction
-                  ? key.filter(engine.routing()::batchesTransactions).isPresent()
-                  : StreamedCall.isBatchable(method));
+              && (transaction ? key.isPresent() : StreamedCall.isBatchable(method));
       boolean inRuns = batchable && engine.batchable().get() + 1 >= Batcher.CALLS_MIN;
       Optional<Key> routed = pipeline == null ? key : key.filter(engine::routesPipelined);
       boolean toLeader = attempts.isWrite() && pipeline == null;

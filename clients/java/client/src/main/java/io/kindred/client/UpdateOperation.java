@@ -172,8 +172,8 @@ final class UpdateOperation {
 
   /**
    * Returns the latest expiration time that was read. It applies if the value is gone when the
-   * write arrives, or if the server is older than 0.8.0. A linearizable key needs no such fallback,
-   * because its write fails if the value is gone.
+   * write arrives. A linearizable key needs no such fallback, because its write fails if the value
+   * is gone.
    */
   private static Expiry kept(GetResult state) {
     List<Version> values =

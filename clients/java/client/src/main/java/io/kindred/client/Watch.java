@@ -1,7 +1,6 @@
 package io.kindred.client;
 
 import io.grpc.CallOptions;
-import io.grpc.Status;
 import io.grpc.stub.ClientCalls;
 import io.kindred.v1.WatchRequest;
 import io.kindred.v1.WatchResponse;
@@ -124,13 +123,6 @@ public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
 
   @Override
   List<WatchEvent> itemsOf(WatchResponse message) {
-    if (request.getReportExpiry() && !message.getReportExpiry()) {
-      close();
-      throw new KindredException(
-          "the node cannot report expiry: upgrade it to release 0.4.0 or later",
-          Status.Code.UNIMPLEMENTED,
-          WriteOutcome.NONE);
-    }
     List<WatchEvent> events = new ArrayList<>();
     if (message.getGap()) {
       events.add(new WatchEvent.Gap());
