@@ -11,8 +11,16 @@ export const brokenExpiry: readonly BrokenVersion[] = [
     patches: [
       {
         file: 'src/core/causality/coordinated-touch.ts',
-        was: 'if (rules.hasTouches !== true) return',
-        becomes: 'return',
+        was: 'import { latestWrittenAt,',
+        becomes: 'import { decideWrite, latestWrittenAt,',
+      },
+      {
+        file: 'src/core/causality/coordinated-touch.ts',
+        was: 'const dot = nextDot(local, seen, rules.own);',
+        becomes: `const causality = { kind: 'context', context: condition ?? contextOf(local) };
+          const expiry = expiresAt === undefined ? { kind: 'never' } : { kind: 'at', micros: expiresAt };
+          return decideWrite(local, { kind: 'write', value: current.value, causality, expiry, requestId }, rules);
+          const dot = undefined;`,
       },
     ],
   },

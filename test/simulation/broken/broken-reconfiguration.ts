@@ -83,8 +83,8 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
     patches: [
       {
         file: 'src/reconfiguration/cluster-map/map-keeper.ts',
-        was: 'await identity.saveClusterMap(encodeMap(map), formatOfMap(map));',
-        becomes: 'if (map.number % 2 === 0) await identity.saveClusterMap(encodeMap(map), formatOfMap(map));',
+        was: 'await identity.saveClusterMap(encodeMap(map));',
+        becomes: 'if (map.number % 2 === 0) await identity.saveClusterMap(encodeMap(map));',
       },
     ],
   },
