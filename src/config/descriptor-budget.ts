@@ -6,10 +6,7 @@
 export interface StorageDescriptors {
   /** The value files that stay open for reading. */
   readonly valueFiles: number;
-  /**
-   * The number of table files that RocksDB or `DeferredDeletion` keeps open. LevelDB itself needs no descriptors
-   * for its tables, because it maps them into memory.
-   */
+  /** The number of table files that RocksDB keeps open. */
   readonly tables: number;
 }
 

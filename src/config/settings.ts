@@ -35,17 +35,13 @@ const integer = (min: number, max: number) => z.int().min(min).max(max);
 const port = () => integer(1, 65_535);
 const text = () => z.string().min(1);
 const requirement = () => z.enum(['off', 'optional', 'required']);
+const matching = (pattern: RegExp, rule: string) => z.string().regex(pattern, `must be ${rule}`);
 
 // IDs appear in file names, metrics and tokens, so they can't contain characters that need quoting.
 const id = () =>
-  z
-    .string()
-    .regex(
-      /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/,
-      'must be 1 to 63 of a-z, 0-9 and -, neither first nor last -',
-    );
+  matching(/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/, '1 to 63 of a-z, 0-9 and -, neither first nor last -');
 
-const regionName = () => z.string().regex(regionNamePattern, `must be ${regionNameRule}`);
+const regionName = () => matching(regionNamePattern, regionNameRule);
 
 const host = () =>
   z.string().check(({ value, issues }) => {
@@ -54,12 +50,10 @@ const host = () =>
   });
 
 const hostPattern = () =>
-  z
-    .string()
-    .regex(
-      /^(\*\.)?[\w.-]{1,253}$/,
-      'must be a host name such as db.example.com or *.example.com, without a scheme or a port',
-    );
+  matching(
+    /^(\*\.)?[\w.-]{1,253}$/,
+    'a host name such as db.example.com or *.example.com, without a scheme or a port',
+  );
 
 const origin = () =>
   z
@@ -429,15 +423,11 @@ export const settings = z.strictObject({
      * that migrates while older members are running can lock them out of the cluster.
      */
     offline_upgrade: z.boolean().default(false),
-    /**
-     * Whether the node [migrates its data directory](docs/operating/upgrading.md#migrate-to-rocksdb) from LevelDB to RocksDB when it
-     * starts. The node serves no requests until the copy is complete, and can't be rolled back to a release before 0.4.0 afterward.
-     * The setting has no effect on a directory that doesn't use LevelDB.
-     */
+    /** This setting has no effect. A node always [migrates its data directory](docs/operating/upgrading.md#migration-of-the-data-directory). */
     migrate: z.boolean().default(false),
     /**
      * How the node verifies its store. With `full`, it verifies every checksum, and stops if it finds corruption. RocksDB does most of
-     * this in the background, whereas LevelDB and the `btree` engine do it before the node starts, at about 300 MB per second. `quick`
+     * this in the background, whereas the `btree` engine does it before the node starts, at about 300 MB per second. `quick`
      * verifies only the logs. Corruption elsewhere then shows up as failed reads or as missing or corrupt records, and can crash the
      * `btree` engine.
      */

@@ -50,6 +50,8 @@ export interface NodeOverrides {
   readonly joinedRecord?: FoundingRecord | undefined;
   /** Opens the client port while an empty store waits for other members. By default, the port stays closed. */
   readonly openWaitingPort?: OpenClientPort;
+  /** Has the effect of `storage.offline_upgrade`, for a parent process that starts all nodes together. */
+  readonly offlineUpgrade?: boolean;
   /** Cancels a migration of the data directory. `Node.start` then rejects with the signal's reason. */
   readonly migrationSignal?: AbortSignal;
   /** The node's share of the process's file descriptors. By default, only the settings limit its connections. */

@@ -124,7 +124,6 @@ export function snapshotOf(
       // 0 means that anti-entropy is disabled.
       comparison_interval_ms: parts.config.antiEntropy.enabled ? parts.config.antiEntropy.intervalMs : 0,
       ...(comparedMs !== undefined && { comparison_oldest_ms: comparedMs }),
-      ...(parts.store.usesLevelDb && { uses_leveldb: 1 }),
       // The number of ports that accept plaintext from other machines.
       plain_ports: plainPorts(parts.config).length,
       ...(chainDaysLeft !== undefined && { certificate_days_left: Math.min(...chainDaysLeft) }),

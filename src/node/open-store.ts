@@ -1,13 +1,11 @@
 import { planMemory } from '../config/memory-budget.ts';
 import type { Logger } from '../observe/log.ts';
 import { vetoFoundings } from '../reconfiguration/founding/cluster-search.ts';
-import { measureSpace } from '../storage/data-directory/disk-space.ts';
 import { type DataStore, openDataStore } from '../storage/data-store.ts';
 import { stoppedBecause } from '../storage/engines/engine-failure.ts';
-import { loadRocksDb } from '../storage/engines/load-rocksdb.ts';
 import { openEngine } from '../storage/engines/open-engine.ts';
 import { logFailure } from '../storage/log-failure.ts';
-import { type MigrationProgress, migrateToRocksDb } from '../storage/migration/migration.ts';
+import { logMigration, progressLogger } from '../storage/migration/migration-log.ts';
 import { enterCluster } from './enter-cluster.ts';
 import { type Foundation, peerNetworkOf } from './foundation.ts';
 import type { NodeOverrides } from './node-overrides.ts';
@@ -26,27 +24,8 @@ export async function openStore(foundation: Foundation, overrides: NodeOverrides
   return store;
 }
 
-/** Opens the data directory, logs any recovery, and migrates it if configured to. Rejects with EngineError or IdentityError. */
-async function openMigrated(foundation: Foundation, overrides: NodeOverrides): Promise<DataStore> {
-  const store = await openAsItIs(foundation, overrides);
-  if (!store.usesLevelDb) return store;
-  if (!foundation.config.storage.migrate) {
-    const rocksDb = await loadRocksDb();
-    if (rocksDb.kind === 'unavailable')
-      foundation.log.warn(`the data directory uses LevelDB. ${rocksDb.error.message}`);
-    else
-      foundation.log.info(
-        'the data directory uses LevelDB; see storage.migrate for how to switch to RocksDB',
-      );
-    return store;
-  }
-  // Opening the store has checked that it belongs to this node, and has stored the results of any recovery.
-  await store.close();
-  await migrateStore(foundation, overrides.migrationSignal);
-  return await openAsItIs(foundation, overrides);
-}
-
-async function openAsItIs(
+/** Opens the data directory, and logs any migration or recovery. Rejects with EngineError, IdentityError or the signal's reason. */
+async function openMigrated(
   { config, env, log, metrics, layout, diskGuard, background }: Foundation,
   overrides: NodeOverrides,
 ): Promise<DataStore> {
@@ -72,7 +51,10 @@ async function openAsItIs(
       copyOf: config.storage.copyOf,
       nodeId: config.node,
       members: layout.members,
-      offlineUpgrade: config.storage.offlineUpgrade,
+      offlineUpgrade: config.storage.offlineUpgrade || overrides.offlineUpgrade === true,
+      reserveBytes: config.storage.reserveBytes,
+      onProgress: progressLogger(log, env.clock),
+      signal: overrides.migrationSignal,
       partitionCount: config.cluster.partitions,
       commit: { backlogBytesMax: planMemory(config.memory.budgetBytes).peerQueueBytes },
       hintBytesMax: config.hints.bytesMax,
@@ -80,6 +62,7 @@ async function openAsItIs(
       ...(overrides.newestFormat !== undefined && { newestFormat: overrides.newestFormat }),
     },
   );
+  logMigration(log, store, config.storage.offlineUpgrade);
   logRecovery(store, log, config.storage.path);
   await diskGuard.open(
     () => store.reusableBytes(),
@@ -116,13 +99,6 @@ function logRecovery(store: DataStore, log: Logger, path: string): void {
         'other replicas have them',
     );
   }
-  if (store.misorderedKeys !== undefined) {
-    log[store.misorderedKeys > 0 ? 'warn' : 'info'](
-      { repairedKeys: store.misorderedKeys },
-      'checked the store for keys that could return an overwritten value in releases before 0.4.0. The node is rebuilding its ' +
-        'Merkle trees. Run kindred repair --watch after you have upgraded every node',
-    );
-  }
   if (store.quarantinedAt !== undefined) {
     log.warn(
       { setAsideTo: store.quarantinedAt, path },
@@ -140,47 +116,4 @@ function logRecovery(store: DataStore, log: Logger, path: string): void {
         'made are missing from it until anti-entropy or QUORUM reads repair them',
     );
   }
-}
-
-const progressEveryMs = 5_000;
-
-/**
- * Runs the migration that `storage.migrate` asks for. A failed copy is only logged, so that the node can serve from LevelDB. Rejects
- * with EngineError, or with the signal's reason.
- */
-async function migrateStore(
-  { config, env, log, diskGuard }: Foundation,
-  signal: AbortSignal | undefined,
-): Promise<void> {
-  const { path, reserveBytes } = config.storage;
-  let loggedMs = 0;
-  const onProgress = (progress: MigrationProgress): void => {
-    const { step, entries, entriesTotal } = progress;
-    if (entries > 0 && env.clock.monotonicMs() < loggedMs + progressEveryMs) return;
-    loggedMs = env.clock.monotonicMs();
-    const done = entriesTotal ? `${Math.floor((100 * entries) / entriesTotal)}%` : `${entries} entries`;
-    log.info({ ...progress }, `migrating to RocksDB: ${step}, ${done} done`);
-  };
-  log.info({ path }, "migrating to RocksDB: checking LevelDB's files");
-  const outcome = await migrateToRocksDb({
-    path,
-    memory: planMemory(config.memory.budgetBytes),
-    measureSpace: () => measureSpace(path),
-    reserveBytes,
-    diskStores: diskGuard.diskStores,
-    onProgress,
-    signal,
-  });
-  if (outcome.kind === 'migrated')
-    log.info(
-      { entries: outcome.entries },
-      'migrated to RocksDB; releases before 0.4.0 can no longer open this data directory',
-    );
-  else if (signal?.aborted === true)
-    log.info('the migration was interrupted, so the store still uses LevelDB');
-  signal?.throwIfAborted();
-  if (outcome.kind === 'failed')
-    log.error(
-      `the node keeps using LevelDB, because the migration to RocksDB failed: ${outcome.error.message}`,
-    );
 }

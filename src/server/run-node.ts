@@ -62,6 +62,7 @@ export async function runNode(
         ...ports,
         ...(links.wrapNetwork && {
           openEngine: (await import('./slow-disk.ts')).openSlowableEngine,
+          offlineUpgrade: true,
         }),
         log,
         openWaitingPort: shard?.openClientPort ?? startServer,

@@ -43,20 +43,6 @@ export interface DirectoryMark {
   settle(): Promise<void>;
 }
 
-/**
- * A repair that the engine ran at startup. The repair is needed because an earlier release may have read
- * overwritten values from this store.
- */
-export interface StaleReadRepair {
-  /** The number of keys that the engine rewrote. Compactions erase the evidence, so 0 doesn't prove that no read was stale. */
-  readonly keys: number;
-  /**
-   * Marks the repair as complete. Call this once no data on disk depends on the stale reads. Until then,
-   * every start repeats the repair. Rejects with EngineError.
-   */
-  finish(): Promise<void>;
-}
-
 export interface ReclaimLimits {
   /** A file is rewritten only if more than this fraction of it is dead. */
   readonly deadShare: number;
@@ -85,8 +71,6 @@ export interface TableCompaction {
 
 export interface StorageEngine {
   readonly kind: EngineKind;
-  /** The library behind an `lsm` engine. */
-  readonly library?: 'leveldb' | 'rocksdb' | undefined;
   /** Resolves if the engine stops, for example because it found a corrupt table. Absent if only a write can stop the engine. */
   readonly failed?: Promise<EngineError> | undefined;
   /** Absent if the engine has no directory. */
@@ -97,7 +81,6 @@ export interface StorageEngine {
    * example, identity-store.ts raises the epoch floor.
    */
   readonly tailDropped: boolean;
-  readonly staleReadRepair?: StaleReadRepair | undefined;
   /** Returns the latest value of the key, or `undefined`. The caller owns the returned bytes. Throws EngineError. */
   get(key: Uint8Array): Uint8Array | undefined;
   /**
@@ -137,11 +120,6 @@ export interface StorageEngine {
   entries(range: KeyRange): AsyncIterable<readonly [Uint8Array, Uint8Array]>;
   /** Reads several ranges in blocks. If an engine omits this method, `entryBlocks` reads the ranges one by one. */
   blocks?(ranges: readonly KeyRange[], expected: number): AsyncIterable<readonly EntryBlock[]>;
-  /**
-   * Starts storing large values in separate files, which earlier releases can't read. Returns the minimum size of a large value.
-   * This method is absent if the engine doesn't support value files, or if an earlier release created the directory.
-   */
-  enableValueFiles?(): number;
   /**
    * Erases the deleted values of the keys that match `isGone`, by rewriting every value file that holds such
    * a value. Waits while the disk has no room for a file's live values, and calls `onNoRoom` before it waits. Stops early if
@@ -215,7 +193,7 @@ export class EngineError extends Error {
   }
 }
 
-/** A larger write buffer means fewer, larger tables but a longer log replay at startup (about 100 ms for 16 MiB in LevelDB). */
+/** A larger write buffer means fewer, larger tables but a longer log replay at startup. */
 export const defaultMemory: EngineMemory = { blockCacheBytes: 8 * 2 ** 20, writeBufferBytes: 16 * 2 ** 20 };
 
 /** Returns the index of the first of the sorted entries, at or after `from`, whose key is not less than `key`. */

@@ -20,7 +20,7 @@ class Bed {
   readonly #slices: string[] = [];
   #nowMs = 0;
 
-  constructor(library: 'leveldb' | 'rocksdb' = 'leveldb') {
+  constructor({ hasSteps = false } = {}) {
     const compaction = {
       tableBytes: () => 512 * mib,
       hasDeleteBacklog: () => this.hasDeleteBacklog,
@@ -34,7 +34,7 @@ class Bed {
       void this.#slices.push(from[0] === 1 ? `${from[2]}-${to[2]}` : 'rest');
     const store = {
       reclaim,
-      compaction: library === 'rocksdb' ? compaction : undefined,
+      compaction: hasSteps ? compaction : undefined,
       reclaimValues: async ({ deadShare, roomBytes, onNoRoom }: ReclaimLimits) => {
         this.valueSweeps++;
         this.deadShare = deadShare;
@@ -149,7 +149,7 @@ test('a value file that is mostly live is rewritten only after a bulk delete has
 });
 
 test('a bulk delete that is waiting for room lets any value file be rewritten', async () => {
-  const bed = new Bed('rocksdb');
+  const bed = new Bed({ hasSteps: true });
   Object.assign(bed.diskGuard, { isLow: true, freeBytes: 100 * mib });
   Object.assign(bed, { hasDeleteBacklog: true, stepsOutcome: { kind: 'no-room', neededBytes: 200 * mib } });
   const waiting = bed.reclaimer.keepUp();
@@ -160,7 +160,7 @@ test('a bulk delete that is waiting for room lets any value file be rewritten', 
 });
 
 test('RocksDB is compacted in steps if the disk has no room for a copy of its tables', async () => {
-  const bed = new Bed('rocksdb');
+  const bed = new Bed({ hasSteps: true });
   bed.replace(300, undefined);
   expect(await bed.checks()).toEqual(['2-4 rest', '']);
   bed.diskGuard.freeBytes = 500 * mib;
@@ -169,13 +169,13 @@ test('RocksDB is compacted in steps if the disk has no room for a copy of its ta
 });
 
 test('a disk that is tight at startup is compacted in steps once, before its tables grow old', async () => {
-  const bed = new Bed('rocksdb');
+  const bed = new Bed({ hasSteps: true });
   bed.diskGuard.freeBytes = 500 * mib;
   expect(await bed.checks()).toEqual(['steps', '']);
 });
 
 test('a bulk delete on a tight disk waits until its earlier deletes are compacted', async () => {
-  const bed = new Bed('rocksdb');
+  const bed = new Bed({ hasSteps: true });
   bed.hasDeleteBacklog = true;
   await bed.reclaimer.keepUp();
   expect(await bed.checks()).toEqual(['', '']);
@@ -197,7 +197,7 @@ test('a bulk delete on a tight disk waits until its earlier deletes are compacte
 });
 
 test('a bulk delete that waits for room ends when the node stops', async () => {
-  const bed = new Bed('rocksdb');
+  const bed = new Bed({ hasSteps: true });
   Object.assign(bed, { hasDeleteBacklog: true, stepsOutcome: { kind: 'no-room', neededBytes: 200 * mib } });
   bed.diskGuard.freeBytes = 100 * mib;
   const waiting = bed.reclaimer.keepUp();

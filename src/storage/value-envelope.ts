@@ -1,6 +1,6 @@
 /**
  * Every stored value is a payload followed by a 4-byte big-endian CRC-32 of the engine key and the payload. This layout must not
- * change. LevelDB doesn't verify block checksums on reads, and LMDB has none. Including the key also detects an intact value that a
+ * change. LMDB and the value files have no checksums of their own. Including the key also detects an intact value that a
  * corrupt index returns for the wrong key.
  */
 

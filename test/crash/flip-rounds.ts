@@ -4,7 +4,7 @@
  * follows.
  */
 
-import { closeSync, existsSync, openSync, readdirSync, readSync, rmSync, statSync, writeSync } from 'node:fs';
+import { closeSync, openSync, readdirSync, readSync, rmSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import type { ReplicaView } from '../../src/gen/kindred/v1/diagnostic.ts';
 import { ConsistencyLevel, type Version } from '../../src/gen/kindred/v1/types.ts';
@@ -18,9 +18,8 @@ import {
   sayViolations,
   shown,
 } from '../campaign/campaign.ts';
-import { type RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
-import { createLevelDbDirectory, startPartlyMigrated } from './partly-migrated.ts';
 
 export interface FlipRoundsOptions {
   /** The total number of bits to flip. More are flipped only if none of them corrupted anything. */
@@ -50,7 +49,7 @@ export function flipRounds(flips: FlipRoundsOptions): Campaign {
 async function runFlipRounds(options: FlipRoundsOptions & CampaignOptions): Promise<readonly Figure[]> {
   const { engine, directory, say } = options;
   const onStart = directory.note.bind(directory);
-  await using cluster = await startPartlyMigrated({ engine, directory: directory.path, onStart });
+  await using cluster = await RealCluster.start({ engine, directory: directory.path, onStart });
   const run = new FlipRun(cluster, options);
   await run.rewrite(keyCount);
   // Restart repeatedly to produce tables, multiple logs and freed pages.
@@ -177,9 +176,7 @@ class FlipRun {
       return false;
     }
     this.result.failedStarts++;
-    const usedLevelDb = existsSync(join(victim.data, 'values'));
     rmSync(victim.data, { recursive: true });
-    if (usedLevelDb) await createLevelDbDirectory(victim.data);
     victim.start();
     await this.#cluster.ready();
     return true;

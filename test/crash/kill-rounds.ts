@@ -14,10 +14,9 @@ import {
   shown,
 } from '../campaign/campaign.ts';
 import { AgingLoad, agedStore } from '../support/aged-store/aged-store.ts';
-import { type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import { CrashWorkload } from '../support/crash-workload.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
-import { startPartlyMigrated } from './partly-migrated.ts';
 
 /**
  * Each crash adds an entry to the vector clock of every busy key, and a key rejects writes at about 300 entries
@@ -36,7 +35,7 @@ async function runKillRounds(options: CampaignOptions, acknowledged: number): Pr
   const { engine, shards = 1, rounds, seed, directory, say } = options;
   const random = new SeededRandom(seed);
   const onStart = directory.note.bind(directory);
-  await using cluster = await startPartlyMigrated({
+  await using cluster = await RealCluster.start({
     engine,
     shards,
     directory: directory.path,

@@ -1,16 +1,20 @@
 /** A real node fills a small file system with its own data. */
 
 import { randomBytes } from 'node:crypto';
+import { cpSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect, test } from 'vitest';
+import { nodeId } from '../../src/core/identity.ts';
 import { measureSpace } from '../../src/storage/data-directory/disk-space.ts';
 import { openBtreeEngine } from '../../src/storage/engines/btree/btree.ts';
-import { openLevelDbEngine } from '../../src/storage/engines/leveldb/leveldb.ts';
-import { migrateToRocksDb } from '../../src/storage/migration/migration.ts';
+import { migrateLevelDb } from '../../src/storage/migration/migrate-leveldb.ts';
 import { RunDirectory } from '../campaign/run-directory.ts';
 import { smallDisk } from '../chaos/disks.ts';
 import { canMount } from '../chaos/machine.ts';
+import { unpackSample } from '../released-data/samples.ts';
 import { RealCluster, until } from '../support/clusters/real-cluster.ts';
 import { testWithAndWithoutShards } from '../support/clusters/with-shards.ts';
+import { withLevelDb } from '../support/leveldb-directory.ts';
 
 for (const [engine, bytes, deleted] of [
   ['lsm', 30_000, 'the bucket'],
@@ -79,16 +83,19 @@ test('a migration that runs out of space frees its copy', { tags: 'slow' }, asyn
   if (!(await canMount())) return context.skip('mounting a tmpfs is not permitted');
   await using directory = new RunDirectory();
   const { data: path, fill } = await smallDisk(directory, 'n1');
-  const original = await openLevelDbEngine({ path });
+  using sample = await unpackSample('0.3.0', 'lsm');
+  cpSync(join(sample.path, 'data/n1'), path, { recursive: true });
   const keys = Array.from({ length: 16_000 }, (_, at) => Buffer.from(`k${at}`));
-  await original.write(
-    keys.map((key) => ({ kind: 'put', key, value: randomBytes(1_000) })),
-    { sync: true },
+  await withLevelDb(path, (level) =>
+    level.batch(keys.map((key) => ({ type: 'put', key, value: randomBytes(1_000) }))),
   );
-  await original.close();
 
   let isFilled = false;
-  const outcome = await migrateToRocksDb({
+  const migration = migrateLevelDb({
+    clusterId: 'kindred',
+    nodeId: nodeId('n1'),
+    partitionCount: 64,
+    offlineUpgrade: true,
     path,
     measureSpace: async () => undefined,
     onProgress: ({ step, entries }) => {
@@ -97,6 +104,6 @@ test('a migration that runs out of space frees its copy', { tags: 'slow' }, asyn
       fill();
     },
   });
-  expect(outcome).toMatchObject({ kind: 'failed', error: { code: 'disk-full' } });
+  await expect(migration).rejects.toMatchObject({ code: 'disk-full' });
   expect((await measureSpace(path))?.free).toBeGreaterThan(9_000_000);
 });

@@ -7,7 +7,6 @@ import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import { silentLogger } from '../../src/observe/log.ts';
 import { openDataStore } from '../../src/storage/data-store.ts';
-import { openLevelDbEngine } from '../../src/storage/engines/leveldb/leveldb.ts';
 import { openEngine } from '../../src/storage/engines/open-engine.ts';
 import { SpaceReclaimer } from '../../src/storage/space-reclaimer.ts';
 import { RunDirectory } from '../campaign/run-directory.ts';
@@ -15,16 +14,11 @@ import { RunDirectory } from '../campaign/run-directory.ts';
 const partitions = [0, 1, 2, 3].map(partitionId);
 const partitionBytes = 6_000_000;
 
-test.each([
-  ['RocksDB', 1_000, openEngine],
-  ['RocksDB', 50_000, openEngine],
-  ['LevelDB', 1_000, openLevelDbEngine],
-  ['LevelDB', 50_000, openLevelDbEngine],
-])('%s frees the space of %i-byte values', { tags: 'slow' }, async (_, bytes, open) => {
+test.each([1_000, 50_000])('RocksDB frees the space of %i-byte values', { tags: 'slow' }, async (bytes) => {
   await using directory = new RunDirectory();
   const identity = { clusterId: 'test', nodeId: nodeId('n1'), partitionCount: partitions.length };
   const store = await openDataStore(
-    { env: systemEnv(), openEngine: open, onCommit: () => {} },
+    { env: systemEnv(), openEngine, onCommit: () => {} },
     { ...identity, kind: 'lsm', path: directory.below('n1'), integrityCheck: 'quick', hintBytesMax: 0 },
   );
   try {

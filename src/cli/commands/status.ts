@@ -184,7 +184,6 @@ function statusText(report: StatusReport, colors: Colors, columns: number): stri
     ...notes.map((note) => `${colors.red('!')} ${note}\n`),
     ...report.warnings.map(({ problem, remedy }) => `${colors.yellow('!')} warning: ${problem} ${remedy}\n`),
     plainTextNote(nodes, colors),
-    migrationNote(nodes, colors),
     sharedHostNotes(nodes, colors),
   ].join('');
 }
@@ -203,16 +202,6 @@ function plainTextNote(nodes: readonly NodeReport[], colors: Colors): string {
   return (
     `${colors.yellow('!')} plaintext ports are open to other machines on ${open.join(', ')}: anyone who can reach them can read and ` +
     'change all data (docs/operating/security.md)\n'
-  );
-}
-
-/** This isn't an alarm, because a node keeps LevelDB for as long as its operator may want to roll back. */
-function migrationNote(nodes: readonly NodeReport[], colors: Colors): string {
-  const waiting = nodes.filter(({ gauges }) => gauges['uses_leveldb'] === 1).map(({ id }) => id);
-  if (waiting.length === 0) return '';
-  return (
-    `${colors.yellow('!')} not migrated from LevelDB to RocksDB: ${waiting.join(', ')}. When you no longer need to roll back, ` +
-    'restart one node at a time with storage.migrate: true (docs/operating/upgrading.md). If a node stays in this list, its log says why\n'
   );
 }
 

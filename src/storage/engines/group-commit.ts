@@ -77,7 +77,6 @@ export class GroupCommit implements DiskLoad {
   #failure: EngineError | undefined;
   #ended: EngineError | undefined;
   #stopping: Promise<void> | undefined;
-  #onLarge: { readonly bytes: number; readonly listener: () => void } | undefined;
 
   constructor(
     deps: {
@@ -129,14 +128,6 @@ export class GroupCommit implements DiskLoad {
   }
 
   /**
-   * Calls `listener` once, before the first value of at least `bytes` bytes is queued. Any writes that the listener queues are
-   * stored no later than that value.
-   */
-  beforeValueOf(bytes: number, listener: () => void): void {
-    this.#onLarge = { bytes, listener };
-  }
-
-  /**
    * Queues an operation. With `sync`, it resolves after the fsync. Without `sync`, it resolves once the operation would survive a
    * process crash. After an EngineError, the outcome is unknown and all later writes fail with the same error. Operations in the
    * same batch share one promise.
@@ -145,11 +136,6 @@ export class GroupCommit implements DiskLoad {
     const rejected = this.#failure ?? this.#ended;
     if (rejected !== undefined) return Promise.reject(rejected);
     const valueBytes = operation.kind === 'put' ? operation.value.length : 0;
-    if (this.#onLarge !== undefined && valueBytes >= this.#onLarge.bytes) {
-      const { listener } = this.#onLarge;
-      this.#onLarge = undefined;
-      listener();
-    }
     const bytes = operation.key.length + valueBytes;
     const batch = this.#openBatch();
     batch.operations.push(operation);

@@ -11,14 +11,13 @@ import { statSync } from 'node:fs';
 import { mkdir, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
-import { rocksDbFormat } from '../../core/format-numbers.ts';
-import { crc32 } from '../../env/crc32.ts';
 import { pathExists, syncDirectory, syncTree } from '../data-directory/directories.ts';
 import { lockDirectory } from '../data-directory/directory-lock.ts';
 import { corruptError, engineError } from '../engines/engine-failure.ts';
-import { number64 } from '../number64.ts';
-import { put } from '../stores/identity-format.ts';
+import { putEntry } from './raw-identity.ts';
 
+/** Only the placeholder stores this format. */
+const rocksDbFormat = 12;
 const fenceName = 'btree';
 const noteName = 'lsm/PLACEHOLDER';
 const note = 'The data is in ../rocksdb. This folder keeps releases before 0.4.0 from starting without it.\n';
@@ -32,7 +31,12 @@ export function usesRocksDb(path: string): boolean {
   return pathExists(join(path, 'rocksdb'));
 }
 
-/** Makes the staged copy the directory's store. The caller must hold the directory's lock, and must not write to LevelDB again. */
+/** Call `finishSwitch` first. */
+export function usesLevelDb(path: string): boolean {
+  return pathExists(join(path, 'lsm')) && !usesRocksDb(path) && !pathExists(join(path, 'btree'));
+}
+
+/** Makes the staged copy the directory's store. The caller must hold the directory's lock. */
 export async function commitStagedCopy(path: string): Promise<void> {
   await createFence(path);
   await rename(join(stagingPathOf(path), 'rocksdb'), join(path, 'rocksdb'));
@@ -68,7 +72,7 @@ async function replaceLevelDb(path: string): Promise<void> {
   // The commit must be durable before anything is deleted.
   await syncDirectory(path);
   for (const name of ['values', 'lsm']) await rm(join(path, name), { recursive: true, force: true });
-  const { key, value } = put(crc32, 'format', number64(rocksDbFormat));
+  const { key, value } = putEntry('format', rocksDbFormat);
   const placeholder = new ClassicLevel<Uint8Array, Uint8Array>(join(path, 'lsm'), {
     keyEncoding: 'view',
     valueEncoding: 'view',

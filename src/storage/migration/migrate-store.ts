@@ -23,7 +23,7 @@ import { checkPeers, type PeerCheckOptions, peerReleasesOf, peersOf } from './pe
 import { putEntry, raisedEpochFloor, readEntry, readNumber } from './raw-identity.ts';
 
 export interface MigrationProgress {
-  readonly step: 'checking' | 'reading' | 'copying' | 'verifying' | 'scanning';
+  readonly step: 'reading' | 'copying' | 'verifying' | 'scanning';
   /** The number of entries that this step has processed. */
   readonly entries: number;
   readonly entriesTotal?: number | undefined;

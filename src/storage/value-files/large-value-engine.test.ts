@@ -1,15 +1,15 @@
 import { copyFileSync, mkdirSync, readdirSync } from 'node:fs';
-import { appendFile, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
+import { appendFile, mkdtemp, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { ClassicLevel } from 'classic-level';
 import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { SeededRandom } from '../../../test/support/fakes/seeded-random.ts';
 import type { Timer } from '../../env/env.ts';
 import type { EngineOperation, KeyRange, StorageEngine } from '../engine.ts';
-import { openLevelDbEngine } from '../engines/leveldb/leveldb.ts';
 import { openMemoryEngine } from '../engines/memory.ts';
+import { FrontLog } from '../engines/rocksdb/front-log.ts';
+import { openRocksEngine } from '../engines/rocksdb/rocksdb.ts';
 import { type LargeValueOptions, withLargeValues } from './large-value-engine.ts';
 import { ValueFiles } from './value-files.ts';
 
@@ -29,18 +29,17 @@ afterEach(async () => {
 });
 
 async function open(options: Partial<LargeValueOptions> = {}): Promise<void> {
-  engine = await openLevelDbEngine({ path }, { valueBytesMin: 1_000, fileBytesMax: 20_000, ...options });
-  engine.enableValueFiles?.();
+  engine = await openRocksEngine({ path }, { valueBytesMin: 1_000, fileBytesMax: 20_000, ...options });
 }
 
 async function sizesOfFiles(): Promise<readonly number[]> {
-  const names = await readdir(join(path, 'values'));
-  return Promise.all(names.map(async (name) => (await stat(join(path, 'values', name))).size));
+  const names = await readdir(join(path, 'rocksdb/values'));
+  return Promise.all(names.map(async (name) => (await stat(join(path, 'rocksdb/values', name))).size));
 }
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((total, number) => total + number, 0);
 
-describe('with LevelDB', () => {
+describe('with RocksDB', () => {
   test('stores only large values in value files', async () => {
     await open();
     await engine.write([put('small', Buffer.alloc(999, 1)), put('large', Buffer.alloc(1_000, 2))], {
@@ -66,8 +65,8 @@ describe('with LevelDB', () => {
       engine.write([put('kept30', Buffer.alloc(1_000, 'kept30'))], { sync: false }),
     ]);
     await engine.close();
-    for (const name of await readdir(join(path, 'values')))
-      expect(await readFile(join(path, 'values', name), 'latin1')).not.toContain('gone');
+    for (const name of await readdir(join(path, 'rocksdb/values')))
+      expect(await readFile(join(path, 'rocksdb/values', name), 'latin1')).not.toContain('gone');
     await open();
     for (const key of [...keys.filter((each) => each.startsWith('kept')), 'kept30'])
       expect(Buffer.from(engine.get(bytes(key)) ?? [])).toEqual(Buffer.alloc(1_000, key));
@@ -87,14 +86,6 @@ describe('with LevelDB', () => {
     expect(lengths).toEqual([0]);
     code = 'EMFILE';
     expect(() => engine.get(bytes('large'))).toThrow('EMFILE');
-  });
-
-  test('an interrupted first start does not leave a directory that looks like an earlier release', async () => {
-    await writeFile(join(path, 'values'), '');
-    await expect(open()).rejects.toThrow('opening the store');
-    await rm(join(path, 'values'));
-    await open();
-    expect(engine.enableValueFiles).toBeDefined();
   });
 
   test('frequently overwritten values use about twice their size', { tags: 'gate' }, async () => {
@@ -117,7 +108,7 @@ describe('with LevelDB', () => {
     for (let index = 0; index < 300; index++)
       await engine.write([put(`key-${index}`, bytes('tiny'))], { sync: false });
     await engine.close();
-    const files = await readdir(join(path, 'values'));
+    const files = await readdir(join(path, 'rocksdb/values'));
     expect(files.toSorted()).toEqual(files.map((_, index) => `${String(index + 1).padStart(6, '0')}.values`));
   });
 
@@ -156,13 +147,13 @@ describe('with LevelDB', () => {
     await open();
     await engine.write([put('kept', Buffer.alloc(5_000, 1))], { sync: true });
     await engine.close();
-    const [torn = ''] = await readdir(join(path, 'values'));
-    await appendFile(join(path, 'values', torn), Buffer.alloc(12_345, 7));
+    const [torn = ''] = await readdir(join(path, 'rocksdb/values'));
+    await appendFile(join(path, 'rocksdb/values', torn), Buffer.alloc(12_345, 7));
     await open();
     for (let index = 0; index < 30; index++)
       await engine.write([put('other', Buffer.alloc(5_000, index))], { sync: true });
     await engine.close();
-    expect(await readdir(join(path, 'values'))).not.toContain(torn);
+    expect(await readdir(join(path, 'rocksdb/values'))).not.toContain(torn);
     await open();
     expect(engine.get(bytes('kept'))).toEqual(new Uint8Array(5_000).fill(1));
   });
@@ -171,7 +162,8 @@ describe('with LevelDB', () => {
     await open();
     await engine.write([put('lost', Buffer.alloc(5_000, 1))], { sync: true });
     await engine.close();
-    for (const name of await readdir(join(path, 'values'))) await rm(join(path, 'values', name));
+    for (const name of await readdir(join(path, 'rocksdb/values')))
+      await rm(join(path, 'rocksdb/values', name));
     await open();
     expect(engine.get(bytes('lost'))).toEqual(new Uint8Array(0));
   });
@@ -200,22 +192,12 @@ describe('with LevelDB', () => {
     const iterator = engine.entries(all)[Symbol.asyncIterator]();
     await iterator.next();
     await engine.removeRange?.(all);
-    using batch = vi.spyOn(ClassicLevel.prototype, 'batch');
+    using batch = vi.spyOn(FrontLog.prototype, 'write');
     const purged = engine.purgeValues?.(() => true, new AbortController().signal);
     // The purge has no values to move, so its only write is the flush just before it waits for the iterator.
     await expect.poll(() => batch).toHaveBeenCalled();
     await Promise.all([engine.close(), purged]);
     await expect(iterator.next()).rejects.toMatchObject({ code: 'closed' });
-  });
-
-  test('a directory from an earlier release keeps all values in the LSM', async () => {
-    await open();
-    await engine.close();
-    await rm(join(path, 'values'), { recursive: true });
-    await open();
-    expect(engine.enableValueFiles).toBeUndefined();
-    await engine.write([put('large', Buffer.alloc(5_000, 1))], { sync: true });
-    expect(await readdir(path)).not.toContain('values');
   });
 });
 
@@ -298,7 +280,6 @@ test('every pointer that survives a power failure leads to its value', { tags: '
       let number = 0;
       for (const { writes, kept } of lives) {
         const subject = await withLargeValues(lsm, { folder, ...small });
-        subject.enableValueFiles?.();
         for (const { key, length, sync } of writes) {
           // A value's length shows whether it is complete.
           const value = Buffer.alloc(length + 4, number++);

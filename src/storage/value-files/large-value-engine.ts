@@ -15,7 +15,6 @@ import type {
   EntryBlock,
   KeyRange,
   ReclaimLimits,
-  StaleReadRepair,
   StorageEngine,
 } from '../engine.ts';
 import { engineError, FailStop } from '../engines/engine-failure.ts';
@@ -29,9 +28,8 @@ import { WriteGate } from './write-gate.ts';
 export interface LargeValueOptions {
   /** The directory of the value files, which is created if necessary. */
   readonly folder: string;
-  /** Default: 4 KiB. */
-  readonly valueBytesMin?: number;
-  /** Selects additional values for value files. It bypasses the format check, so use it only if no earlier release can open the store. */
+  readonly valueBytesMin: number;
+  /** Selects additional values for value files. */
   readonly isLarge?: (key: Uint8Array, value: Uint8Array) => boolean;
   /** Default: 64 MiB. */
   readonly fileBytesMax?: number;
@@ -41,11 +39,10 @@ export interface LargeValueOptions {
   readonly diskStores?: number | undefined;
 }
 
-type OpenedOptions = LargeValueOptions & Required<Pick<LargeValueOptions, 'valueBytesMin' | 'fileBytesMax'>>;
+type OpenedOptions = LargeValueOptions & Required<Pick<LargeValueOptions, 'fileBytesMax'>>;
 type Entry = readonly [Uint8Array, Uint8Array];
 type Lsm = StorageEngine & Required<Pick<StorageEngine, 'blocks' | 'removeRange'>>;
 
-const usualValueBytesMin = 4 * 1024;
 /** The `blocks` method starts a new block once the values in the current block reach this total size. */
 const blockBytes = 256 * 1024;
 const pollIntervalMs = 60_000;
@@ -53,10 +50,10 @@ const allKeys: KeyRange = { from: new Uint8Array(0), to: Uint8Array.of(0xff) };
 
 /** Wraps an open LSM with value files. Closing the result also closes the LSM. Throws EngineError. */
 export async function withLargeValues(lsm: Lsm, options: LargeValueOptions): Promise<StorageEngine> {
-  const { folder, valueBytesMin = usualValueBytesMin, fileBytesMax = valueFileBytesMax } = options;
+  const { folder, fileBytesMax = valueFileBytesMax } = options;
   try {
     const files = await ValueFiles.open(folder, fileBytesMax);
-    return new LargeValueEngine(lsm, files, { ...options, valueBytesMin, fileBytesMax });
+    return new LargeValueEngine(lsm, files, { ...options, fileBytesMax });
   } catch (cause) {
     throw engineError(cause, 'opening', folder);
   }
@@ -64,11 +61,9 @@ export async function withLargeValues(lsm: Lsm, options: LargeValueOptions): Pro
 
 class LargeValueEngine implements StorageEngine {
   readonly kind: EngineKind;
-  readonly library: StorageEngine['library'];
   readonly failed: StorageEngine['failed'];
   readonly compaction: StorageEngine['compaction'];
   readonly tailDropped: boolean;
-  readonly staleReadRepair: StaleReadRepair | undefined;
   readonly mark?: DirectoryMark;
   readonly #lsm: Lsm;
   readonly #files: ValueFiles;
@@ -81,17 +76,14 @@ class LargeValueEngine implements StorageEngine {
   readonly #timer: Timer | undefined;
   /** Whether something was written or deleted since the timer last fired. */
   #hasChanged = false;
-  #areApart = false;
   /** The number of the newest file when garbage collection was last triggered. */
   #collectedAt: number;
 
   constructor(lsm: Lsm, files: ValueFiles, options: OpenedOptions) {
     this.kind = lsm.kind;
-    this.library = lsm.library;
     this.failed = lsm.failed;
     this.compaction = lsm.compaction;
     this.tailDropped = lsm.tailDropped;
-    this.staleReadRepair = lsm.staleReadRepair;
     if (lsm.mark !== undefined) this.mark = lsm.mark;
     this.#lsm = lsm;
     this.#files = files;
@@ -116,11 +108,6 @@ class LargeValueEngine implements StorageEngine {
       if (this.#hasChanged) this.#collection.timePassed();
       this.#hasChanged = false;
     });
-  }
-
-  enableValueFiles(): number {
-    this.#areApart = true;
-    return this.#options.valueBytesMin;
   }
 
   get(key: Uint8Array): Uint8Array | undefined {
@@ -163,7 +150,7 @@ class LargeValueEngine implements StorageEngine {
     this.#hasChanged = true;
     return this.#gate.write(() => {
       this.#state.check();
-      if (!this.#areApart || !operations.some(this.#isLarge)) return this.#lsm.write(operations, options);
+      if (!operations.some(this.#isLarge)) return this.#lsm.write(operations, options);
       return this.#withPlaces(operations).then((placed) => this.#lsm.write(placed, options));
     });
   }

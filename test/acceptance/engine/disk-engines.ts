@@ -2,8 +2,8 @@
 
 import { assert } from '../../../src/core/assert.ts';
 import type { EngineKind, EngineOptions, OpenEngine, StorageEngine } from '../../../src/storage/engine.ts';
-import { openLevelDbEngine } from '../../../src/storage/engines/leveldb/leveldb.ts';
 import { openEngine } from '../../../src/storage/engines/open-engine.ts';
+import { openRocksEngine } from '../../../src/storage/engines/rocksdb/rocksdb.ts';
 
 export interface TestedEngine {
   readonly name: string;
@@ -17,7 +17,7 @@ export interface DiskEngine extends TestedEngine {
   readonly isCommitPage: (file: string, offset: number) => boolean;
   /** True if a block that goes bad under a running engine may crash the process. See docs/internals/storage-format.md. */
   readonly mayCrashOnBadBlock: boolean;
-  /** False if only the startup check notices a block of zeros. LevelDB, for example, reads it as a valid empty block. */
+  /** False if only the startup check notices a block of zeros. */
   readonly detectsZeroedBlock: boolean;
   /** True if a `pwrite` to a file with O_DSYNC makes small batches durable. */
   readonly hasSyncedWrites?: boolean;
@@ -33,22 +33,12 @@ const lsm: DiskEngine = {
   hasSyncedWrites: true,
 };
 
-const leveldb: DiskEngine = {
-  ...lsm,
-  name: 'LevelDB',
-  hasSyncedWrites: false,
-  open: (options) => (options.kind === 'lsm' ? openLevelDbEngine(options) : openEngine(options)),
-  detectsZeroedBlock: false,
-  tags: ['slow'],
-};
-
 /** LMDB uses the operating system's page size. */
 const btreePageBytes = process.platform === 'darwin' && process.arch === 'arm64' ? 16_384 : 4_096;
 
 export const diskEngines: readonly DiskEngine[] = [
   lsm,
-  leveldb,
-  { ...leveldb, name: 'LevelDB with all values in separate files', open: openWithValueFiles },
+  { ...lsm, name: 'lsm with all values in tiny files', open: openWithValueFiles, tags: ['slow'] },
   {
     name: 'btree',
     kind: 'btree',
@@ -80,7 +70,5 @@ export function openDiskEngine(name: string, path: string): Promise<StorageEngin
 async function openWithValueFiles(options: EngineOptions): Promise<StorageEngine> {
   if (options.kind !== 'lsm') return openEngine(options);
   const fileBytesMax = options.memory?.writeBufferBytes ?? 1_000;
-  const engine = await openLevelDbEngine(options, { valueBytesMin: 0, fileBytesMax });
-  engine.enableValueFiles?.();
-  return engine;
+  return await openRocksEngine(options, { valueBytesMin: 0, fileBytesMax });
 }

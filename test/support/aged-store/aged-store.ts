@@ -12,12 +12,8 @@ import type { NodeDifference, RealNode } from '../clusters/real-cluster.ts';
 import { CrashWorkload } from '../crash-workload.ts';
 import { Loops } from '../loops.ts';
 
-const imports = ['aged-leveldb.ts', 'aged-rocksdb.ts'].map(
-  (name) => `--import=${new URL(name, import.meta.url)}`,
-);
-
 export const agedStore: NodeDifference = {
-  environment: { NODE_OPTIONS: imports.join(' ') },
+  environment: { NODE_OPTIONS: `--import=${new URL('aged-rocksdb.ts', import.meta.url)}` },
   flags: [
     'cluster.partitions=64',
     'storage.record_cache_bytes=0',

@@ -3,12 +3,10 @@
  * follows a corrupt entry. live-tables.ts checks the tables. The files have LevelDB's log format.
  */
 
-import { readdir, readFile, rm, truncate, writeFile } from 'node:fs/promises';
+import { readdir, readFile, rm, stat, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { corruptError } from '../engine-failure.ts';
-import { currentManifest, isNeverOpened } from '../leveldb/leveldb-check.ts';
-import { readLog } from '../leveldb/leveldb-log.ts';
-import { Reader } from '../leveldb/leveldb-table.ts';
+import { Reader, readLog } from './leveldb-log.ts';
 
 /** If a manifest edit sets the oldest log that is still needed, it starts with this tag. Format: rocksdb db/version_edit.cc. */
 const logNumberTag = 2;
@@ -52,6 +50,25 @@ export async function checkRocksFiles(folder: string): Promise<{ readonly tailDr
   for (const [name, end] of torn) await truncate(join(folder, name), end);
   await resetOptions(folder, names);
   return { tailDropped: torn.size > 0 };
+}
+
+/** Returns the name of the manifest. `names` lists the folder's files. Throws EngineError `damaged`. */
+export async function currentManifest(folder: string, names: ReadonlySet<string>): Promise<string> {
+  if (!names.has('CURRENT')) throw corruptError(folder, 'data files exist but the CURRENT file is missing');
+  const current = /^(MANIFEST-\d+)\n$/.exec(await readFile(join(folder, 'CURRENT'), 'latin1'))?.[1];
+  if (current === undefined || !names.has(current))
+    throw corruptError(folder, 'CURRENT does not point to an existing manifest');
+  return current;
+}
+
+/**
+ * Returns true if the folder is empty or was left by an interrupted first start. The first manifest is never synced and refers to
+ * a log that never exists. The library replaces that manifest before it accepts a write.
+ */
+export async function isNeverOpened(folder: string, names: ReadonlySet<string>): Promise<boolean> {
+  for (const name of names)
+    if (/\.(log|ldb|sst)$/.test(name) && (await stat(join(folder, name))).size > 0) return false;
+  return !names.has('CURRENT') || (await readFile(join(folder, 'CURRENT'), 'latin1')) === 'MANIFEST-000001\n';
 }
 
 /**

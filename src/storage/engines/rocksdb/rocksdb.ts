@@ -1,5 +1,5 @@
 /**
- * The LSM engine of new data directories: RocksDB (Dong et al., ACM TOS 2021) through @harperfast/rocksdb-js. Gets run on the main
+ * The `lsm` engine: RocksDB (Dong et al., ACM TOS 2021) through @harperfast/rocksdb-js. Gets run on the main
  * thread, and batches and iterators run on the storage thread. Small synced batches go through front-log.ts first. ADR 30
  * lists what this engine adds to the binding.
  */
@@ -32,7 +32,7 @@ import {
 import { number64 } from '../../number64.ts';
 import { measureShare } from '../../shared-disk.ts';
 import { put } from '../../stores/identity-format.ts';
-import { withLargeValues } from '../../value-files/large-value-engine.ts';
+import { type LargeValueOptions, withLargeValues } from '../../value-files/large-value-engine.ts';
 import { corruptError, engineError, FailStop, withoutPath } from '../engine-failure.ts';
 import { BatchedReads, pooledCompaction } from '../pooled-read.ts';
 import { FrontLog } from './front-log.ts';
@@ -58,7 +58,10 @@ const firstPageEntries = 256;
 const logLimits = { slots: 256, entryPagesMax: 16, streakMin: 8 } as const;
 
 /** Verifies and opens the RocksDB database in `path`/rocksdb, along with its value files. Throws EngineError. */
-export async function openRocksEngine(options: RocksOptions): Promise<StorageEngine> {
+export async function openRocksEngine(
+  options: RocksOptions,
+  large?: Pick<LargeValueOptions, 'valueBytesMin' | 'fileBytesMax'>,
+): Promise<StorageEngine> {
   const folder = join(options.path, 'rocksdb');
   const valueFolder = join(folder, 'values');
   const lock = await lockDirectory(options.path);
@@ -77,15 +80,14 @@ export async function openRocksEngine(options: RocksOptions): Promise<StorageEng
     await rocks.recover();
     if (options.timers !== undefined) rocks.enableStepwiseCompaction(options.timers, options.diskStores);
     if (options.integrityCheck !== 'quick') await rocks.scrub(options.timers);
-    const engine = await withLargeValues(rocks, {
+    return await withLargeValues(rocks, {
       folder: valueFolder,
       valueBytesMin: blobBytesMin,
       isLarge: isLargeValue,
       timers: options.timers,
       diskStores: options.diskStores,
+      ...large,
     });
-    engine.enableValueFiles?.();
-    return engine;
   } catch (cause) {
     // Report the original error, not a follow-on error from closing or unlocking.
     await (rocks?.close() ?? thread?.stop())?.catch(() => undefined);
@@ -120,7 +122,6 @@ interface RocksParts {
 
 class RocksEngine implements StorageEngine {
   readonly kind = 'lsm';
-  readonly library = 'rocksdb';
   readonly mark: DirectoryMark;
   tailDropped: boolean;
   readonly #log: FrontLog;

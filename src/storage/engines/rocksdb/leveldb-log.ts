@@ -1,6 +1,6 @@
 /**
- * Parses LevelDB's write-ahead logs and MANIFEST for the startup check. LevelDB silently drops unreadable entries, which would lose
- * acknowledged writes and serve older values. Format: leveldb doc/log_format.md.
+ * Parses write-ahead logs and manifests, whose format RocksDB has inherited from LevelDB. The libraries silently drop unreadable
+ * entries, which would lose acknowledged writes and serve older values. Format: leveldb doc/log_format.md.
  */
 
 import { crc32c } from '@node-rs/crc32';
@@ -101,4 +101,34 @@ function hasHole(bytes: Uint8Array, from: number, to: number): boolean {
   for (let page = from - (from % pageLength); page + pageLength <= to; page += pageLength)
     if (bytes.subarray(Math.max(from, page), page + pageLength).every((byte) => byte === 0)) return true;
   return false;
+}
+
+/** Reads the fields of a log entry or a table block. */
+export class Reader {
+  readonly #bytes: Uint8Array;
+  #at = 0;
+
+  constructor(bytes: Uint8Array) {
+    this.#bytes = bytes;
+  }
+
+  get atEnd(): boolean {
+    return this.#at >= this.#bytes.length;
+  }
+
+  take(length: number): Uint8Array {
+    this.#at += length;
+    return this.#bytes.subarray(this.#at - length, this.#at);
+  }
+
+  varint(): number | undefined {
+    let value = 0;
+    for (let factor = 1; factor < 2 ** 49; factor *= 128) {
+      const byte = this.#bytes[this.#at++];
+      if (byte === undefined) return undefined;
+      value += (byte & 127) * factor;
+      if (byte < 128) return value;
+    }
+    return undefined;
+  }
 }

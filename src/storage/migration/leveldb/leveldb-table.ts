@@ -1,11 +1,11 @@
 /**
- * Verifies and reads a LevelDB table file. Its blocks must be contiguous up to the footer and match their checksums. LevelDB never
- * verifies these checksums with the options that classic-level uses. Format: leveldb doc/table_format.md.
+ * Verifies and reads a LevelDB table file. Its blocks must be contiguous up to the footer and match their checksums.
+ * Format: leveldb doc/table_format.md.
  */
 
 import { assert } from '../../../core/assert.ts';
 import { compareBytes } from '../../../core/bytes.ts';
-import { maskedCrc32c } from './leveldb-log.ts';
+import { maskedCrc32c, Reader } from '../../engines/rocksdb/leveldb-log.ts';
 import { snappyDecode } from './snappy-decode.ts';
 
 /** Identifies one write to a key. Later writes have higher sequence numbers. */
@@ -35,8 +35,8 @@ export function tableCorruption(bytes: Uint8Array): string | undefined {
   const footer = bytes.subarray(bytes.length - footerLength);
   if (magic.some((byte, index) => footer[footerLength - 8 + index] !== byte)) return 'missing footer';
   const reader = new Reader(footer);
-  const metaIndex = reader.handle();
-  const index = reader.handle();
+  const metaIndex = handleIn(reader);
+  const index = handleIn(reader);
   if (metaIndex === undefined || index === undefined) return 'unreadable footer';
 
   const metaHandles = handlesIn(bytes, metaIndex);
@@ -54,7 +54,7 @@ export function tableCorruption(bytes: Uint8Array): string | undefined {
 /** Yields the entries of a table that has passed `tableCorruption`, in the order of `compareVersions`. */
 export function* tableEntries(bytes: Uint8Array): Generator<TableEntry, undefined> {
   const footer = new Reader(bytes.subarray(bytes.length - footerLength));
-  const [, index] = [footer.handle(), footer.handle()];
+  const [, index] = [handleIn(footer), handleIn(footer)];
   const handles = index && handlesIn(bytes, index);
   assert(handles !== undefined, 'a verified table has an index');
   for (const handle of handles) {
@@ -106,7 +106,7 @@ function handlesIn(bytes: Uint8Array, handle: BlockHandle): BlockHandle[] | unde
     const valueLength = reader.varint();
     if (shared === undefined || unshared === undefined || valueLength === undefined) return undefined;
     reader.take(unshared);
-    const found = reader.handle();
+    const found = handleIn(reader);
     if (found === undefined) return undefined;
     handles.push(found);
   }
@@ -123,37 +123,8 @@ function readBlock(bytes: Uint8Array, handle: BlockHandle): Reader | undefined {
   return entriesEnd < 0 ? undefined : new Reader(block.subarray(0, entriesEnd));
 }
 
-export class Reader {
-  readonly #bytes: Uint8Array;
-  #at = 0;
-
-  constructor(bytes: Uint8Array) {
-    this.#bytes = bytes;
-  }
-
-  get atEnd(): boolean {
-    return this.#at >= this.#bytes.length;
-  }
-
-  take(length: number): Uint8Array {
-    this.#at += length;
-    return this.#bytes.subarray(this.#at - length, this.#at);
-  }
-
-  handle(): BlockHandle | undefined {
-    const offset = this.varint();
-    const length = this.varint();
-    return offset === undefined || length === undefined ? undefined : { offset, length };
-  }
-
-  varint(): number | undefined {
-    let value = 0;
-    for (let factor = 1; factor < 2 ** 49; factor *= 128) {
-      const byte = this.#bytes[this.#at++];
-      if (byte === undefined) return undefined;
-      value += (byte & 127) * factor;
-      if (byte < 128) return value;
-    }
-    return undefined;
-  }
+function handleIn(reader: Reader): BlockHandle | undefined {
+  const offset = reader.varint();
+  const length = reader.varint();
+  return offset === undefined || length === undefined ? undefined : { offset, length };
 }
