@@ -11,7 +11,6 @@
 import { ByteReader, MalformedError, ScratchWriter } from '../../core/binary.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
 import { leavesPerPartition, PartitionTree, treeHashBytes } from '../../core/merkle-tree.ts';
-import { removeRange } from '../remove-range.ts';
 import { openValue, sealValue } from '../value-envelope.ts';
 import type { SharedStorage } from './store-dependencies.ts';
 
@@ -76,12 +75,6 @@ export class TreeStore {
   /** Durably removes a partition's trees. Rejects with EngineError. */
   remove(partition: PartitionId): Promise<void> {
     return this.#deps.commit.write({ kind: 'delete', key: engineKeyOf(partition) }, { sync: true });
-  }
-
-  /** Durably removes the trees of every partition. Rejects with EngineError. */
-  async removeAll(): Promise<void> {
-    await removeRange(this.#deps, allTrees);
-    await this.flush();
   }
 
   /** Makes all previously queued writes durable. Rejects with EngineError. */

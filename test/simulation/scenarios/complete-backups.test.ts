@@ -6,6 +6,7 @@ import {
   type BackupReach,
   backupClock,
   backupRequest,
+  backupTimeMs,
   clusterFacts,
 } from '../../../src/backup/cluster-facts.ts';
 import type { Node } from '../../../src/toolkit/client/client.ts';
@@ -48,7 +49,7 @@ async function saved(
   bucket = 'default',
   reach: BackupReach = {},
 ): Promise<Record<string, string>> {
-  return exportedValues(await collect(cluster.node(via).exports.export(backupRequest(bucket, reach, true))));
+  return exportedValues(await collect(cluster.node(via).exports.export(backupRequest(bucket, reach))));
 }
 
 async function fill(cluster: SimulatedCluster, via: string, more = {}): Promise<Record<string, string>> {
@@ -98,8 +99,7 @@ test('with --local, a majority of the region confirms the buckets and the time',
   await cluster.cut('eu');
   await expect(bucketsOf(endpoints(cluster, 'eu1'))).rejects.toThrow(/us1 did not respond/);
   expect(await bucketsOf(endpoints(cluster, 'eu1'), { local: true })).toEqual(['default']);
-  const { clock } = cluster.node('eu1').process;
-  expect((await backupClock(endpoints(cluster, 'eu1'), { local: true }, clock)).isConfirmed).toBe(true);
+  expect(await backupTimeMs(endpoints(cluster, 'eu1'), { local: true })).toBeDefined();
 });
 
 test('one fast clock decides neither the expiry nor the date', async () => {
@@ -214,7 +214,7 @@ test('the last node of three can be backed up, with every type of bucket', async
   await expect(backupClock(client, {}, cluster.node('n1').process.clock)).rejects.toThrow(
     /only n1 can be reached.*--allow-incomplete/,
   );
-  expect((await backupClock(client, survivor, cluster.node('n1').process.clock)).isConfirmed).toBe(false);
+  expect(await backupTimeMs(client, survivor)).toBeUndefined();
   expect((await clusterFacts(client, survivor)).incomplete).toContain('--allow-incomplete');
   expect(await saved(cluster, 'n1', 'default', survivor)).toEqual({ cart: 'milk', visits: '1' });
   expect(await saved(cluster, 'n1', 'lww', survivor)).toEqual({ color: 'red' });
@@ -223,9 +223,7 @@ test('the last node of three can be backed up, with every type of bucket', async
       .filter((name) => cluster.holders(`cache:${name}`).includes('n1'))
       .sort(),
   );
-  const messages = await collect(
-    cluster.node('n1').exports.export(backupRequest(bank.name, survivor, false)),
-  );
+  const messages = await collect(cluster.node('n1').exports.export(backupRequest(bank.name, survivor)));
   expect(exportedValues(messages)).toEqual({ held: 'v', attached: 'v' });
   const expiries = messages
     .flatMap(({ records }) => records)

@@ -33,7 +33,7 @@ const reads: Record<string, (node: SimulatedNode, key: string) => Promise<boolea
   keyWatch: (node, key) => watch(node, key, { target: { $case: 'key', value: keyOf(key) } }),
   rangeWatch: (node, key) => watch(node, key, rangeOf('default', key)),
   backup: async ({ exports }, key) =>
-    key in exportedValues(await collect(exports.export(backupRequest('default', {}, true)))),
+    key in exportedValues(await collect(exports.export(backupRequest('default', {})))),
   async readBeforeDelete(node, key) {
     await node.keyValue.delete({ key: keyOf(key) });
     return (await node.keyValue.get({ key: keyOf(key), ...at('one') })).versions.length === 0;

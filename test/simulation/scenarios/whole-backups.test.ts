@@ -14,7 +14,7 @@ import { bank, key, put, remove } from '../../support/transaction-parts.ts';
 import type { HeldCalls, PeerCall } from './harness/peer-traffic.ts';
 import { at, collect, names, textOf, ttl } from './harness/requests.ts';
 import { noAntiEntropy } from './harness/settings.ts';
-import { partitions, type SimulatedCluster } from './harness/simulated-cluster.ts';
+import { partitions, SimulatedCluster } from './harness/simulated-cluster.ts';
 import type { SimulatedNode } from './harness/simulated-node.ts';
 
 interface Backup {
