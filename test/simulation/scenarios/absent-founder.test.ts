@@ -156,7 +156,8 @@ test('a late founder of the previous release is told to upgrade, and then joins'
   const cluster = await founded(['n1', 'n2'], { buckets: [locks] });
   await cluster.eventually(() => cluster.put('n1', 'locks:k', 'v'));
   cluster.program = await releasedProgram(releaseCommits[previousRelease]);
-  await expect(cluster.start('n3')).rejects.toThrow('Start the node with the release of the other members');
+  await cluster.start('n3');
+  expect(String(cluster.node('n3').process.failures)).toContain('with the release of the other members');
   cluster.program = thisRelease;
   await cluster.start('n3');
   expect(await cluster.eventually(() => cluster.get('n3', 'locks:k'))).toEqual(['v']);

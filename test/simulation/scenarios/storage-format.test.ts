@@ -133,7 +133,8 @@ test('an empty node never expels a member that is too old, whether it is up or d
   await cluster.put('n1', 'k', 'v', at('all'));
   await roll(await release('0.8.0'), 'n1', 'n2');
   await cluster.wipe('n1');
-  await expect(start(thisRelease, 'n1')).rejects.toThrow('n3 runs release 0.1.0');
+  await start(thisRelease, 'n1');
+  expect(String(cluster.node('n1').process.failures)).toContain('n3 runs release 0.1.0');
 
   await cluster.stop('n3');
   cluster.node('n1').start();
