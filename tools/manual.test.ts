@@ -1,4 +1,4 @@
-/** Keeps the manual short enough to read. Details belong in docs/reference, and differences between releases in the upgrade pages. */
+/** Keeps the manual short enough to read. Details belong in docs/reference, and differences between releases in the upgrade page. */
 
 import { globSync, readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
@@ -7,9 +7,9 @@ import { root } from './command.ts';
 
 const read = (page: string): string => readFileSync(join(root, page), 'utf8');
 
-/** Counts words as `wc -w` does, including examples. */
+/** Counts words as `wc -w` does, including examples, but not the part about older releases. */
 function wordsIn(...pages: string[]): number {
-  return pages.flatMap((page) => read(page).match(/\S+/g) ?? []).length;
+  return pages.flatMap((page) => read(page).replace(olderReleases, '').match(/\S+/g) ?? []).length;
 }
 
 const contents = read('docs/README.md');
@@ -18,9 +18,9 @@ const path = [...contents.matchAll(/^\d+\. \[.+\]\((.+)\)$/gm)].map(([, link = '
   posix.join('docs', link),
 );
 const guides = globSync('docs/{get-started,concepts,develop,operating}/*.md', { cwd: root }).sort();
-/** This page collects everything about 0.x releases. A reader with a new cluster skips it, so it has its own limit. */
-const history = 'docs/operating/upgrading-from-0.x.md';
-const currentGuides = guides.filter((page) => page !== history);
+/** The end of this page is about older releases. A reader with a new cluster skips it, so it has its own limit. */
+const upgrading = 'docs/operating/upgrading.md';
+const olderReleases = /^## Upgrade from an older release\n.*/ms;
 
 /** Matches a version of Kindred, or a phrase such as "an earlier release". A number in an address such as 127.0.0.1 doesn't match. */
 const releaseComparison =
@@ -44,18 +44,16 @@ test('the table of contents lists every guide', () => {
 });
 
 test('all guides together have at most 38,500 words', () => {
-  expect(wordsIn(...currentGuides)).toBeLessThanOrEqual(38_500);
+  expect(wordsIn(...guides)).toBeLessThanOrEqual(38_500);
 });
 
 test('each guide except the one for troubleshooting has at most 1,200 words', () => {
-  const tooLong = currentGuides.filter(
-    (page) => !page.endsWith('/troubleshooting.md') && wordsIn(page) > 1200,
-  );
+  const tooLong = guides.filter((page) => !page.endsWith('/troubleshooting.md') && wordsIn(page) > 1200);
   expect(tooLong).toEqual([]);
 });
 
-test('the page about upgrades from 0.x has at most 4,500 words', () => {
-  expect(wordsIn(history)).toBeLessThanOrEqual(4_500);
+test('the part about older releases has at most 2,500 words', () => {
+  expect(olderReleases.exec(read(upgrading))?.[0].match(/\S+/g)?.length).toBeLessThanOrEqual(2_500);
 });
 
 test('the changelog has at most 1,500 words', () => {
@@ -68,10 +66,10 @@ test('the performance page has at most 2,500 words, and compares no releases', (
   expect(read(page).match(releaseComparison)).toBeNull();
 });
 
-test('only the upgrade pages compare releases', () => {
+test('only the upgrade page compares releases', () => {
   const reference = globSync('docs/reference/*.md', { cwd: root }).sort();
   const comparisons = [...guides, 'docs/guarantees.md', ...reference]
-    .filter((page) => !page.startsWith('docs/operating/upgrading'))
+    .filter((page) => page !== upgrading)
     .flatMap((page) => {
       // An example may install the current version, and a link may name an upgrade page.
       const prose = read(page)

@@ -93,24 +93,6 @@ test('the audit log includes the group of a key', async () => {
   expect(reported[1]).not.toHaveProperty('group');
 });
 
-test('only a valid grouped key enables key groups in the cluster', async () => {
-  let opened = 0;
-  const enable = async (): Promise<void> => void opened++;
-  const version = { has: (feature: string) => feature !== 'groups', enable, tryEnable: enable };
-  const node = { ...port.keyValue.node, version };
-  const group = Buffer.from('g');
-  await execute(put, putOf({ key: key.key, group: Buffer.alloc(0) }), how, node);
-  for (const rejected of [
-    { group },
-    { group, groupKey: Buffer.from('k'), key: key.key },
-    { bucket: 'nobody', group, groupKey: Buffer.from('k') },
-  ])
-    await expect(execute(put, putOf(rejected), how, node)).rejects.toThrow();
-  expect(opened).toBe(0);
-  await execute(put, putOf({ group, groupKey: Buffer.from('k') }), how, node);
-  expect(opened).toBe(1);
-});
-
 test('a rejected retry has an unknown outcome, because it may conflict with its own first attempt', async () => {
   const metadata = Metadata({ 'grpc-previous-rpc-attempts': '1' });
   await clients.keyValue.put({ key, value: text('x') });

@@ -9,6 +9,7 @@ import type { Config } from '../config/config.ts';
 import { parseConfig } from '../config/parse-config.ts';
 import { HybridClock } from '../core/causality/clocks.ts';
 import { ClusterTime } from '../core/causality/cluster-time.ts';
+import { encodeAddress } from '../core/cluster-map/member-address.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
 import type { Network } from '../env/network.ts';
 import { loadHash64 } from '../env/xxhash.ts';
@@ -83,6 +84,7 @@ class World {
             replicaId: Number(id.slice(1)),
             configuration: '{}',
             generation,
+            address: encodeAddress(layout.self),
           }),
         layout,
         onNewerMap: () => {},
@@ -262,7 +264,7 @@ test('a member that has moved is reached at its new address', async () => {
   expect(first.dialled).toEqual([]);
 });
 
-test('a member that announces its new address only by gossip, as release 0.2.0 does, is found without a new map', async () => {
+test('a member with a new address is found without a new map', async () => {
   const world = new World();
   const first = await world.start(n1, [n1, n2]);
   await world.start(n2, [n1, n2], { port: 7600 });

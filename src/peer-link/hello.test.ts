@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
+import { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import { configurationDifferences, rejectionIn } from './hello.ts';
 
 function differences(one: unknown, other: unknown): readonly string[] {
@@ -62,10 +62,10 @@ test('reports invalid JSON, mismatched types and deep nesting as differences wit
 });
 
 test('a response from the wrong node is reported with its address', () => {
-  const own = { protocolVersion: 3 } as Hello;
+  const own = Hello.fromPartial({ protocolVersion: 3 });
   const rejection = (self: Partial<Hello> | undefined, peer: string): string | undefined =>
     rejectionIn(
-      { accepted: true, refusal: '', self: self as Hello, setBack: false, outdated: false },
+      { accepted: true, refusal: '', self: self && Hello.fromPartial(self), setBack: false, outdated: false },
       { peer, address: 'a:1', own },
     );
   const self = { nodeId: 'n3', protocolVersion: 3 };

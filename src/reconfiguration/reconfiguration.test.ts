@@ -21,7 +21,7 @@ async function change(cluster: ReconfiguringCluster, wish: ChangeSpec, at = 'n1'
   if (outcome.kind === 'rejected') throw new Error(outcome.reason);
 }
 
-test('a waiting node joins in four maps, and every store then locks out earlier releases', async () => {
+test('a waiting node joins in four maps, which every store saves', async () => {
   const cluster = await ReconfiguringCluster.of('n1 n2 n3');
   await cluster.join('n4');
   await change(cluster, { add: [n4] });
@@ -30,7 +30,7 @@ test('a waiting node joins in four maps, and every store then locks out earlier 
     expect(layout.map.present.members.map(({ id }) => id)).toEqual(['n1', 'n2', 'n3', 'n4']);
     expect(steps).toEqual(['copy', 'joint', 'cleanup', 'settled']);
     expect(layout.map.deciders).toHaveLength(3);
-    expect([identity.format, JSON.parse(identity.clusterMap ?? '').number]).toEqual([2, 5]);
+    expect(JSON.parse(identity.clusterMap ?? '').number).toBe(5);
   }
   const { change: seen } = await cluster.outcomeOf(
     cluster.member('n2').reconfiguration.administration.status(),
@@ -86,13 +86,9 @@ test('all members compute the same plan ID and can apply a plan from another mem
   expect(await one?.apply('000000')).toMatchObject({ cause: 'request' });
 });
 
-test('the first change requires every member to be up and upgraded', async () => {
+test('without founders, the first change requires every member', async () => {
   const cluster = await ReconfiguringCluster.of('n1 n2 n3');
   await cluster.join('n4');
-  cluster.member('n3').release = { softwareVersion: '0.1.0', newestStorageFormat: 0 };
-  await expect(change(cluster, { add: [n4] })).rejects.toThrow(
-    'n3 runs 0.1.0, which does not support cluster maps; upgrade it first',
-  );
   cluster.member('n3').isUp = false;
   await expect(change(cluster, { add: [n4] })).rejects.toThrow('n3 is down');
   await cluster.join('n5');
@@ -100,7 +96,6 @@ test('the first change requires every member to be up and upgraded', async () =>
   const [n3, n5] = [nodeId('n3'), nodeId('n5')];
   const tooMany = { replace: [[n2, n4] as const, [n3, n5] as const], lost: [n2, n3] };
   await expect(change(cluster, tooMany)).rejects.toThrow('a majority of the members');
-  for (const { identity } of cluster.members.values()) expect(identity.format).toBe(1);
 });
 
 test('status shows what a change is waiting for, and an unreachable member reverts it to the copy phase', async () => {
@@ -264,13 +259,7 @@ test('the name of a deleted bucket is released once all members have dropped its
   const change = (made: Parameters<typeof cluster.outcomeOf>[0]) => cluster.outcomeOf(made);
   await change(administration.createBucket(bucket));
   await change(administration.createBucket({ ...bucket, name: 'carts' }));
-  cluster.member('n3').isUp = false;
-  // The member that is down may run a release that would be locked out.
-  const rejected = await administration.deleteBucket('carts');
-  expect(rejected).toMatchObject({ cause: 'state', reason: expect.stringContaining('n3 is down') });
-  cluster.member('n3').isUp = true;
   await change(administration.deleteBucket('carts'));
-  expect([...cluster.members.values()].map(({ identity }) => identity.format)).toEqual([3, 3, 3]);
   cluster.member('n3').isUp = false;
   expect(await change(administration.deleteBucket('sessions'))).toMatchObject({ kind: 'decided' });
   expect(cluster.member('n1').layout.buckets.has('sessions')).toBe(false);

@@ -4,7 +4,14 @@ import type { BlindWrite, ConflictPolicy } from '../layout/bucket.ts';
 import { allWrites, type Dot } from './clocks.ts';
 import { decideTouch } from './coordinated-touch.ts';
 import { decideWrite } from './coordinated-write.ts';
-import { type CausalContext, contextOf, emptyContext, type Version, type VersionedRecord } from './record.ts';
+import {
+  type CausalContext,
+  changedAt,
+  contextOf,
+  emptyContext,
+  type Version,
+  type VersionedRecord,
+} from './record.ts';
 import type { Causality, TouchIntent, WriteDecision, WriteIntent } from './write-intent.ts';
 
 const now = 1000;
@@ -264,20 +271,14 @@ function touchedAt(...secondsLater: number[]): number {
     if (decision.kind === 'rejected') expect.fail(decision.why);
     local = decision.record;
   }
-  return contextOf(local).writtenAt;
+  return changedAt(local.versions[0] as Version);
 }
 
 test.for([4, 50, 61, 3_600])('a touch after %i seconds wins over the touches that it missed', (seconds) => {
   expect(touchedAt(seconds)).toBeGreaterThan(touchedAt(seconds - 3, seconds - 2, seconds - 1));
 });
 
-test('a touch is dated before the writes in flight, but by at most a minute', () => {
-  expect(touchedAt(0)).toBe(now + 1);
-  expect(touchedAt(59)).toBeLessThan(now + 1_000);
-  expect(touchedAt(90)).toBe(now + 30 * secondMicros);
-});
-
-test('a backdated touch is late once the hybrid clock has passed its start deadline', () => {
+test('a touch is late once the hybrid clock has passed its start deadline', () => {
   const local = record('b1', 'b1', { writtenAt: now });
   expect(touch(local, now + 500, now + 500).kind).toBe('write');
   expect(touch(local, now + 501, now + 500)).toEqual({ kind: 'rejected', why: 'late' });

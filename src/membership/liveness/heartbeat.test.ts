@@ -42,22 +42,6 @@ test('heartbeats are sent together, whenever their connections were opened', asy
   expect(bursts).toEqual([5, 5]);
 });
 
-test('uses the hybrid clock of a peer whose release does not send its wall clock', async () => {
-  const { env, network, samples, ask } = heartbeatWorld(0);
-  await network.listen({ host, port: 7500 }, (_channel, stream) => {
-    stream.onFrame((frame) => {
-      const { sequence } = HeartbeatRequest.decode(frame);
-      const hello = { accepted: true, refusal: '', self: helloOf('n2'), setBack: false, outdated: false };
-      const respondedAt = env.clock.wallMicros() + 70_000;
-      const response = { sequence, answeredAt: respondedAt, hello, storedMark: 0, probed: [], wallClock: 0 };
-      stream.send(HeartbeatResponse.encode(response).finish());
-    });
-  });
-  ask(7500);
-  env.advance(10);
-  expect(samples[0]?.clockOffsetMicros).toBe(70_000);
-});
-
 test('reports a dead peer immediately, and reconnects when it is back', async () => {
   const { env, network, samples, events, ask, response } = heartbeatWorld();
   const listener = await network.listen({ host, port: 7500 }, () => {});
@@ -298,7 +282,7 @@ test('rejects a store that reopens below the watermark in its heartbeats, and ex
   expect(events.at(-1)).toBe('open n2');
 });
 
-test('accepts a release that does not report watermarks', async () => {
+test('accepts a store that reports no watermark', async () => {
   const { env, events, ask, response } = heartbeatWorld();
   await response(7500);
   const first = ask(7500, { storedMark: () => 5_000_000 });

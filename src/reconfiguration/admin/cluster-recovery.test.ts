@@ -68,10 +68,6 @@ test('rejects an invalid or unnecessary recovery with advice', async () => {
   expect(await rejection('n1 n4')).toContain('n4 is serving this request');
   expect(await rejection('n1 n3')).toContain('n3 is up');
   expect(await rejection('n1')).toBe('n2 is unreachable; start it, or add it to --lost');
-  cluster.member('n3').release = { softwareVersion: '0.1.0', newestStorageFormat: 3 };
-  expect(await rejection('n1 n2')).toContain(
-    'n3 runs 0.1.0, which does not support recovery; upgrade it first',
-  );
 });
 
 test('a node that responds to a probe cannot be declared lost, even if it appears to be down', async () => {

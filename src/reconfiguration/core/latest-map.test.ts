@@ -22,7 +22,6 @@ test.each<[string, Record<number, Partial<MapReport>>, string]>([
     'latest',
   ],
   ['an empty store', { 1: {}, 2: { store: 9, isRebuilding: true } }, 'unconfirmed'],
-  ['a new store of an earlier release', { 1: {}, 2: { store: 9 } }, 'unconfirmed'],
   ['a rebuilt store', { 1: {}, 2: { store: 9, isRebuilding: false } }, 'latest'],
 ])('the reports of %s', (_, changes, kind) => {
   const reports = Object.entries(changes).map(

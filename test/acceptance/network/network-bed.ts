@@ -144,7 +144,7 @@ export function helloOf(nodeId: string, change: Partial<Hello> = {}): Hello {
     nodeId,
     replicaId: 42,
     configuration: '{"members":[{"host":"a","id":"n1"},{"host":"b","id":"n2"}],"replication":3}',
-    softwareVersion: '0.1.0',
+    softwareVersion: '0.9.0',
     generation: 1,
     openedAtMark: 0,
     formerReplicaId: 0,

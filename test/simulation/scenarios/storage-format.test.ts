@@ -49,7 +49,8 @@ test('a node that adopts the format of a peer disconnects from peers that cannot
   await start(releaseWith(baseFormat), ...cluster.ids);
   await roll(thisRelease, 'n1', 'n3');
   await cluster.wait(partsOf('n3').store.identity.saveFormat(newestFormat));
-  await cluster.restart('n3');
+  await cluster.kill('n3');
+  cluster.node('n3').start();
   await cluster.until(() => partsOf('n1').store.identity.format === newestFormat);
   await cluster.until(
     () => !partsOf('n1').peers.isUp(nodeId('n2')) && !partsOf('n2').peers.isUp(nodeId('n1')),

@@ -19,7 +19,7 @@ export function helloOf(nodeId: string, change: Partial<Hello> = {}): Hello {
     nodeId,
     replicaId: 1,
     configuration: '{}',
-    softwareVersion: '0.1.0',
+    softwareVersion: '0.9.0',
     generation: 1,
     openedAtMark: 0,
     formerReplicaId: 0,
