@@ -1,7 +1,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
-import { bucketOf } from '../../test/support/services/comparable-replica.ts';
+import { bucketOf } from '../../test/support/services/wired-node.ts';
 import type { ReplicaView } from '../coordinator/operation.ts';
 import type { Version, VersionedRecord } from '../core/causality/record.ts';
 import { nodeId, type PartitionId, partitionId, replicaId } from '../core/identity.ts';

@@ -1,46 +1,25 @@
 import { expect, test } from 'vitest';
-import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
-import { keep, keyOf, openStore, written } from '../../test/support/services/hinting-node.ts';
-import { parseConfig } from '../config/parse-config.ts';
+import { withManualClock } from '../../test/support/fakes/manual-clock.ts';
+import { keep } from '../../test/support/services/hinting-node.ts';
+import { encodedRecordOf } from '../../test/support/services/record-cache.ts';
+import { adoptMap, keyOf, replace, wiredNode } from '../../test/support/services/wired-node.ts';
+import { decodeRecord } from '../core/causality/record-codec.ts';
 import type { Arrangement, ClusterMap } from '../core/cluster-map/cluster-map.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
-import { createFoundation } from '../node/foundation.ts';
+import { systemEnv } from '../env/system-env.ts';
 import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import type { CallBody } from '../peer-link/peer-calls.ts';
-import { buildHintReplay } from './build-repair.ts';
-import type { HintReplay } from './hints/hint-replay.ts';
 import { HintTransfer } from './hints/hint-transfer.ts';
 
-const { config } = parseConfig({
-  flags: [
-    { path: 'node', value: 'n1', name: 'node' },
-    {
-      path: 'members',
-      value: ['n1', 'n2', 'n3', 'n4'].map((id, at) => ({ id, host: `127.0.0.${at + 1}`, zone: id })),
-      name: 'members',
-    },
-    { path: 'cluster.partitions', value: '64', name: 'partitions' },
-  ],
-  environment: {},
-});
-
-/** Returns a node without hints, and a record to store as a hint. */
-async function openWithRecord() {
-  const store = await openStore();
-  const { record, bytes } = written(await store.write('k', 'v'));
-  for (const target of [...store.hints.targets().keys()]) await store.hints.remove(target, keyOf('k'), bytes);
-  return { store, record };
-}
+const members = ['n1', 'n2', 'n3', 'n4'];
+const record = decodeRecord(encodedRecordOf(1));
 
 test('a change waits for the hints of keys that move, and a leaving node waits for all of its hints', async () => {
-  const foundation = await createFoundation(config, {});
-  const { layout } = foundation;
-  const { store, record } = await openWithRecord();
-  const { hints } = store;
-  const replay = { rejectedMs: () => 0, bypassFullDisks: async () => false } as unknown as HintReplay;
-  const transfer = new HintTransfer({ ...foundation, hints, replay });
+  const node = await wiredNode({ members });
+  const { layout } = node;
+  const transfer = new HintTransfer({ ...node, hints: node.store.hints });
   const waitsFor = () => transfer.waitsFor(new AbortController().signal);
 
   const all = layout.map.present;
@@ -49,7 +28,7 @@ test('a change waits for the hints of keys that move, and a leaving node waits f
     members: all.members.filter(({ id }) => id !== left),
   });
   const adopt = (present: Arrangement, change: ClusterMap['change']): void =>
-    layout.adopt({ ...layout.map, number: layout.version + 1, present, change });
+    adoptMap(node, { present, change });
   const target = nodeId('n2');
 
   adopt(all, { step: 'copy', other: without('n4') });
@@ -58,9 +37,9 @@ test('a change waits for the hints of keys that move, and a leaving node waits f
   const isChanged = (name: string): boolean =>
     changed.has(partitionOf(tokenOf(layout.hash64, keyOf(name)), layout.partitions));
   const [moves, stays] = [names.find(isChanged), names.find((name) => !isChanged(name))] as [string, string];
-  await keep(store, stays, record, { counted: true, target });
+  await keep(node, stays, record, { counted: true, target });
   expect(await waitsFor()).toBeUndefined();
-  await keep(store, moves, record, { counted: true, target });
+  await keep(node, moves, record, { counted: true, target });
   adopt(all, { step: 'copy', other: without('n4') });
   expect(await waitsFor()).toBe(target);
   adopt(all, { step: 'joint', other: without('n4') });
@@ -76,36 +55,32 @@ const lost = nodeId('n2');
 
 /** Returns a node that stores a hint for n2, which is down. The node isn't a replica of the key. */
 async function startWithLost() {
-  const env = new FakeEnv();
-  const foundation = await createFoundation(config, { env });
-  const { layout } = foundation;
-  const { store, record } = await openWithRecord();
+  const { env, time } = withManualClock(systemEnv());
+  const node = await wiredNode({ members, env });
+  const { layout, replay } = node;
   const name = Array.from({ length: 64 }, (_, number) => `k${number}`).find((each) => {
     const replicas = layout.replicasOf(keyOf(each));
     return replicas?.includes(lost) && !replicas.includes(layout.self.id);
   }) as string;
-  await keep(store, name, record, { counted: true, target: lost });
+  await keep(node, name, record, { counted: true, target: lost });
   const given: string[] = [];
-  const background = (node: NodeId) => ({
+  const background = (peer: NodeId) => ({
     call: (body: CallBody, _: number, done: (outcome: CallOutcome) => void) => {
-      given.push(`${body.$case} ${node}`);
+      given.push(`${body.$case} ${peer}`);
       done({ kind: 'reply', reply: { $case: 'merged', value: { changed: true, synced: true } } });
     },
   });
-  const peers = { isUp: (node: NodeId) => node !== lost, storedMarkOf: () => 5, background };
-  const parts = { ...foundation, store, peers, local: {}, coordinator: {} };
-  const replay = buildHintReplay(parts as unknown as Parameters<typeof buildHintReplay>[0]);
+  replace(node.peers, { isUp: (peer) => peer !== lost, storedMarkOf: () => 5, background });
   replay.start();
   const poll = async (): Promise<void> => {
-    env.advance(500);
+    time.advance(500);
     for (let turn = 0; turn < 20; turn++) await new Promise(setImmediate);
   };
-  return { foundation, given, look: poll, store, name, replay };
+  return { layout, given, look: poll, store: node.store, name, replay };
 }
 
 test('hints for a lost member go to the other replicas', async () => {
-  const { foundation, given, look: poll, store, name, replay } = await startWithLost();
-  const { layout } = foundation;
+  const { layout, given, look: poll, store, name, replay } = await startWithLost();
   const { present } = layout.map;
   await poll();
   expect(given.filter((call) => call.endsWith(lost))).toEqual([]);
@@ -122,8 +97,7 @@ test('hints for a lost member go to the other replicas', async () => {
 });
 
 test('hints for a lost member also reach its successor', async () => {
-  const { foundation, given, look: poll, store, name, replay } = await startWithLost();
-  const { layout } = foundation;
+  const { layout, given, look: poll, store, name, replay } = await startWithLost();
   const { present } = layout.map;
   const members = present.members.map((member) =>
     member.id === lost ? { ...member, id: nodeId('n5'), ringName: lost } : member,

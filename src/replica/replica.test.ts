@@ -276,7 +276,7 @@ test('a burst of new keys that exceeds the lease still gets an epoch for each ke
   const store = await openReplica();
   // Stall the next lease so that the burst exhausts the current one.
   store.engine.hold();
-  const burst = store.epochsLeft() + 100;
+  const burst = store.identity.epochsLeft + 100;
   const all = Array.from({ length: burst }, (_, i) =>
     coordinate(store, keyOf(`k${i}`), intentOf('v'), synced),
   );

@@ -10,7 +10,7 @@ import { type NodeParts, wireNode } from '../../src/node/wiring.ts';
 import { openMemoryEngine } from '../../src/storage/engines/memory.ts';
 import { pauseFreeEnv } from '../support/clusters/pause-free-env.ts';
 import { MemoryNetwork } from '../support/fakes/memory-network.ts';
-import { keyOf } from '../support/services/comparable-replica.ts';
+import { keyOf } from '../support/services/wired-node.ts';
 
 const network = new MemoryNetwork({ env: pauseFreeEnv() });
 const recordKey = keyOf('k');

@@ -96,8 +96,7 @@ async function ticks(count: number): Promise<void> {
 
 /** Checks the persisted trees against the records in the same engine. */
 async function expectStoredIsTrue(engine: LossyEngine, layout: TreeLayout): Promise<number> {
-  const node = new TreeNode(engine, { layout });
-  await node.trees.open();
+  const node = await TreeNode.load(engine, { layout });
   const { unbuilt, stored, partitions: owned } = node.trees.progress;
   const truth = await node.leavesOnDisk();
   // Loads the persisted trees and rebuilds the missing ones.
@@ -153,7 +152,7 @@ test('the trees match a full disk scan', { tags: 'gate' }, async () => {
           case 'drop':
             // This also removes the records of deleted buckets.
             node.pending.discard(placeIn(everyBucket, now.key) as BucketPlace);
-            writes.push(node.commit.flush());
+            writes.push(node.store.flush());
             break;
           case 'empty':
             // The partition must have no concurrent writes.
@@ -195,10 +194,9 @@ test('the trees match a full disk scan', { tags: 'gate' }, async () => {
           case 'restart': {
             await settle();
             await node.trees.stop();
-            await node.commit.flush();
+            await node.store.flush();
             engine = await engine.crash('power', () => false);
-            node = new TreeNode(engine, { layout });
-            await node.trees.open();
+            node = await TreeNode.load(engine, { layout });
             expect(node.trees.progress.unbuilt).toBe(0);
             expect(node.leaves()).toEqual(await node.leavesOnDisk());
             node.trees.start();

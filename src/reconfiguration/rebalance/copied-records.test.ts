@@ -1,13 +1,9 @@
-import { expect, test } from 'vitest';
-import { partial } from '../../../test/support/fakes/partial.ts';
+import { expect, test, vi } from 'vitest';
 import { ComparableReplica } from '../../../test/support/services/comparable-replica.ts';
 import { twoMembers } from '../../../test/support/services/compared-pair.ts';
 import type { PartitionId } from '../../core/identity.ts';
-import type { OwnerClass } from '../../core/layout/owner-class.ts';
-import { loadHash64 } from '../../env/xxhash.ts';
-import { CopiedRecords, type CopiedRecordsDependencies } from './copied-records.ts';
+import { CopiedRecords } from './copied-records.ts';
 
-const hash64 = await loadHash64();
 const { partitions } = twoMembers;
 const names = Array.from({ length: 400 }, (_, at) => `key-${at}`);
 
@@ -18,31 +14,19 @@ async function opened() {
     ComparableReplica.open('b', twoMembers),
   ]);
   for (const name of names) await former.write(name, 'copied');
-  /** The number of copied records that needed a merge. */
-  let merged = 0;
-  const dependencies: CopiedRecordsDependencies = {
-    layout: partial({ partitions, ownerClassOf: () => next.trees.ownerClasses[0] as OwnerClass }),
-    keyHash64: hash64,
-    trees: next.trees,
-    records: partial({
-      queueNew: (recordKey, record) => next.records.queueNew(recordKey, record),
-      queueMerge: (recordKey, record, options) => {
-        if (!options.isNew) merged++;
-        return next.records.queueMerge(recordKey, record, options);
-      },
-    }),
-  };
+  const merges = vi.spyOn(next.records, 'queueMerge');
   /** Copies everything. `meanwhile` is called after each record. */
   const copy = async (meanwhile = async (): Promise<void> => {}): Promise<void> => {
     for (let id = 0; id < partitions; id++) {
-      const copied = new CopiedRecords(dependencies, id as PartitionId);
+      const copied = new CopiedRecords(next.node, id as PartitionId);
       for await (const [key, read] of former.store.entries(id as PartitionId)) {
         if (read.kind === 'found') await copied.store([{ key, record: read.record }]);
         await meanwhile();
       }
     }
   };
-  return { former, next, copy, mergedSoFar: () => merged };
+  const mergedSoFar = (): number => merges.mock.calls.filter(([, , { isNew }]) => !isNew).length;
+  return { former, next, copy, mergedSoFar };
 }
 
 /** Checks that the Merkle trees match a rebuild from disk. */

@@ -2,18 +2,16 @@ import { setImmediate } from 'node:timers/promises';
 import { beforeEach, expect, test } from 'vitest';
 import type { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import { withManualClock } from '../../../test/support/fakes/manual-clock.ts';
-import { partial } from '../../../test/support/fakes/partial.ts';
-import { bucketOf, ComparableReplica } from '../../../test/support/services/comparable-replica.ts';
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
-import { type NodeId, nodeId } from '../../core/identity.ts';
+import { ComparableReplica } from '../../../test/support/services/comparable-replica.ts';
+import { adoptMap, bucketOf, errorsOf, replace } from '../../../test/support/services/wired-node.ts';
+import { nodeId } from '../../core/identity.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import { unthrottled } from '../../core/rate-limit/throttle.ts';
 import type { Env } from '../../env/env.ts';
 import { systemEnv } from '../../env/system-env.ts';
-import { createLogger } from '../../observe/log.ts';
 import { Operations, type OperationView } from '../operations.ts';
 import { type RepairRequest, runRepair } from '../repair-operation.ts';
-import { AntiEntropy, type EndedExchange } from './anti-entropy.ts';
+import type { AntiEntropy, EndedExchange } from './anti-entropy.ts';
 
 const members = ['a', 'b', 'c', 'd'];
 const options = { members, partitions: 16, buckets: [bucketOf('default', 4), bucketOf('two', 2)] };
@@ -38,74 +36,23 @@ async function until(condition: () => boolean, withinMs = 60_000): Promise<void>
 interface Cluster {
   readonly a: ComparableReplica;
   readonly others: readonly ComparableReplica[];
+  readonly antiEntropy: AntiEntropy;
   readonly down: Set<string>;
   readonly compared: { readonly peer: string; readonly outcome: string }[];
   readonly ended: EndedExchange[];
-  readonly errors: unknown[];
-  make(intervalMs: number, enabled?: boolean): AntiEntropy;
-  /** Adopts a map with these peers. */
-  setPeers(...peers: NodeId[]): void;
 }
 
-async function cluster(env: Env = virtualEnv): Promise<Cluster> {
-  const a = await ComparableReplica.open('a', { ...options, env });
-  const others = await Promise.all(
-    ['b', 'c', 'd'].map((id) => ComparableReplica.open(id, { ...options, env })),
-  );
-  const down = new Set<string>();
-  const compared: Cluster['compared'] = [];
-  const ended: EndedExchange[] = [];
-  const errors: unknown[] = [];
-  let startMs = 0;
-  const deps = a.comparing(...others);
-  const listeners: (() => void)[] = [];
-  const layout = Object.assign(deps.layout, {
-    others: others.map(({ id }) => ({ id })),
-    classNumbers: [2, 4].map(stableOwnerClass),
-    onChange: (listener: () => void) => listeners.push(listener),
-  });
-  const log = createLogger(
-    { level: 'error', format: 'json' },
-    { node: 'a', target: { write: (line) => errors.push(line) } },
-  );
-  return {
-    a,
-    others,
-    down,
-    compared,
-    ended,
-    errors,
-    setPeers: (...peers) => {
-      Object.assign(layout, { others: peers.map((id) => ({ id })) });
-      for (const listener of listeners) listener();
-    },
-    make: (intervalMs, enabled = true) =>
-      new AntiEntropy(
-        {
-          ...deps,
-          log,
-          metrics: partial({ cluster: { compared: (peer, outcome) => compared.push({ peer, outcome }) } }),
-          layout: layout as unknown as ClusterLayout,
-          peers: partial({
-            ...deps.peers,
-            isUp: (peer) => !down.has(peer),
-            liveness: { onChange: () => {} },
-          }),
-          storeRebuild: { isCopying: false },
-          tombstones: { ...deps.tombstones, exchangeStart: () => ++startMs },
-          closing: { waitsFor: () => true, compared: () => {} },
-          exchanges: { told: () => {} },
-          storeCatchUp: { compared: () => {} },
-          backlog: { isReplayingTo: () => false, isReceiving: false },
-          proofs: { add: () => {} },
-          storeState: { isComplete: true, synced: () => {} },
-          store: partial({ flush: async () => {}, identity: { running: { now: () => startMs } } }),
-          throttle: unthrottled,
-          onEqual: (one) => ended.push(one),
-        },
-        { enabled, intervalMs },
-      ),
-  };
+async function cluster(intervalMs = 1e6, env: Env = virtualEnv, enabled = true): Promise<Cluster> {
+  const settings = { 'anti_entropy.interval_ms': intervalMs, 'anti_entropy.enabled': enabled };
+  const open = (id: string) => ComparableReplica.open(id, { ...options, settings, env });
+  const [a, others] = [await open('a'), await Promise.all(['b', 'c', 'd'].map(open))];
+  const { antiEntropy, peers, metrics, changeFeed } = a.node;
+  const all: Cluster = { a, others, antiEntropy, down: new Set(), compared: [], ended: [] };
+  a.comparing(...others);
+  replace(peers, { isUp: (peer) => !all.down.has(peer) });
+  replace(metrics.cluster, { compared: (peer, outcome) => void all.compared.push({ peer, outcome }) });
+  replace(changeFeed, { comparedWith: (ended) => void all.ended.push(ended) });
+  return all;
 }
 
 /** Returns the virtual environment and a count of its repeating timers. */
@@ -138,15 +85,14 @@ function watchedEnv(): { readonly env: Env; readonly timers: () => number } {
 
 test('syncs repeatedly with every peer that is up, one at a time, and with no others', async () => {
   const { env, timers } = watchedEnv();
-  const { make, a, others, compared, ended, errors, down } = await cluster(env);
+  const { antiEntropy, a, others, compared, ended, down } = await cluster(30, env);
   const idle = timers();
   for (let i = 0; i < 30; i++) await a.write(`k${i}`, 'v');
   down.add('c');
-  const antiEntropy = make(30);
   antiEntropy.start();
   await until(() => ['b', 'd'].every((peer) => compared.filter((one) => one.peer === peer).length >= 6));
   await antiEntropy.stop();
-  expect(errors).toEqual([]);
+  expect(errorsOf(a.node)).toEqual([]);
   expect(compared.some(({ peer }) => peer === 'c')).toBe(false);
   expect(new Set(ended.map(({ replication }) => replication))).toEqual(new Set([2, 4]));
   const { counters } = antiEntropy;
@@ -176,10 +122,9 @@ test('syncs repeatedly with every peer that is up, one at a time, and with no ot
 });
 
 test('an unresponsive peer does not starve the others', async () => {
-  const { make, others, compared } = await cluster();
+  const { antiEntropy, others, compared } = await cluster(40);
   const [b] = others as [ComparableReplica];
   b.intercept = () => ({ kind: 'timed-out', sent: true });
-  const antiEntropy = make(40);
   antiEntropy.start();
   await until(() =>
     ['c', 'd'].every(
@@ -193,10 +138,9 @@ test('an unresponsive peer does not starve the others', async () => {
 });
 
 test('syncs early with a peer that comes back', async () => {
-  const { make, compared, down } = await cluster();
-  down.add('b').add('c').add('d');
   const intervalMs = 20_000;
-  const antiEntropy = make(intervalMs);
+  const { antiEntropy, compared, down } = await cluster(intervalMs);
+  down.add('b').add('c').add('d');
   antiEntropy.start();
   down.delete('c');
   antiEntropy.compareSoon(nodeId('c'));
@@ -207,10 +151,9 @@ test('syncs early with a peer that comes back', async () => {
 
 test('when disabled, runs only requested exchanges, in order', async () => {
   const { env, timers } = watchedEnv();
-  const { make, a, others, compared } = await cluster(env);
+  const { antiEntropy, a, others, compared } = await cluster(10, env, false);
   await a.write('k', 'v');
-  const antiEntropy = make(10, false);
-  expect(make(10).pairs().length).toBeGreaterThan(3);
+  expect(antiEntropy.pairs().length).toBeGreaterThan(3);
   const idle = timers();
   antiEntropy.start();
   expect(timers()).toBe(idle);
@@ -223,14 +166,10 @@ test('when disabled, runs only requested exchanges, in order', async () => {
 });
 
 async function repaired(
-  { a, make }: Cluster,
+  { a, antiEntropy }: Cluster,
   request: Partial<RepairRequest>,
-  operations = new Operations(
-    () => a.env.clock.wallMicros(),
-    () => {},
-  ),
-): Promise<{ readonly operations: Operations; readonly view: OperationView }> {
-  const antiEntropy = make(1e6);
+): Promise<{ readonly view: OperationView }> {
+  const { env, operations } = a.node;
   const all = {
     bucket: undefined,
     ownerClass: undefined,
@@ -239,12 +178,12 @@ async function repaired(
     ...request,
   };
   const started = operations.start('repair', (run) =>
-    runRepair({ env: a.env, antiEntropy, throttle: unthrottled }, all, run),
+    runRepair({ env, antiEntropy, throttle: unthrottled }, all, run),
   );
   if (started.kind !== 'started') throw new Error('another operation is running');
   const { id } = started.operation;
   await until(() => operations.get(id)?.state !== 'running');
-  return { operations, view: operations.get(id) as OperationView };
+  return { view: operations.get(id) as OperationView };
 }
 
 test('a repair syncs with every peer and reports its results', async () => {
@@ -256,12 +195,9 @@ test('a repair syncs with every peer and reports its results', async () => {
   expect((await all.others[0]?.contents())?.size).toBe(0);
 
   const { view } = await repaired(all, {});
-  expect(view).toMatchObject({ id: 'repair-1', kind: 'repair', state: 'done', error: undefined });
+  expect(view).toMatchObject({ id: 'repair-2', kind: 'repair', state: 'done', error: undefined });
   expect(view.counters).toMatchObject({ keys_differing: 60, keys_repaired: 60, keys_left: 0 });
-  const shared = all
-    .make(1)
-    .pairs()
-    .reduce((sum, { partitions }) => sum + partitions, 0);
+  const shared = all.antiEntropy.pairs().reduce((sum, { partitions }) => sum + partitions, 0);
   expect(view.counters['partitions_compared']).toBe(shared);
   expect(await all.others[2]?.contents()).toEqual(await all.a.contents());
 });
@@ -338,17 +274,21 @@ test('operations run one per kind, can be canceled, report failures and are even
 });
 
 test('follows the members of a new map, and soon retries an exchange that the change interrupted', async () => {
-  const { make, setPeers, a, others, compared, ended, errors } = await cluster();
-  const [b, c] = others as [ComparableReplica, ComparableReplica];
-  setPeers(b.id);
   // No scheduled exchange is due during this test.
-  const antiEntropy = make(4_000);
+  const { antiEntropy, a, others, compared, ended } = await cluster(4_000);
+  const [b, c] = others as [ComparableReplica, ComparableReplica];
+  const all = a.node.layout.members;
+  const setMembers = (ids: string, ...nodes: readonly ComparableReplica[]): void => {
+    const present = { members: all.filter(({ id }) => ids.includes(id)), buckets: [bucketOf('default', 2)] };
+    for (const { node } of nodes) adoptMap(node, { present });
+  };
+  for (const { trees } of [a, b, c]) trees.start();
+  setMembers('ab', a, b, c);
   antiEntropy.start();
   await until(() => antiEntropy.rounds()[0]?.lastOutcome !== undefined);
-  expect(ended.every(({ peer, mapVersion }) => peer === b.id && mapVersion === 1)).toBe(true);
+  expect(ended.every(({ peer, mapVersion }) => peer === b.id && mapVersion === 2)).toBe(true);
 
-  for (const { node } of [{ node: a }, { node: c }]) node.mapVersion = 2;
-  setPeers(b.id, c.id);
+  setMembers('abc', a, c);
   expect(antiEntropy.rounds().map(({ peer, lastOutcome }) => [peer, lastOutcome])).toEqual([
     ['b', 'equal'],
     ['c', undefined],
@@ -357,12 +297,12 @@ test('follows the members of a new map, and soon retries an exchange that the ch
   // The peer doesn't have the new map yet.
   antiEntropy.compareSoon(b.id);
   await until(() => compared.some(({ outcome }) => outcome === 'failed'));
-  b.mapVersion = 2;
-  await until(() => ended.some(({ peer, mapVersion }) => peer === b.id && mapVersion === 2), 3_000);
-  await until(() => ended.some(({ peer, mapVersion }) => peer === c.id && mapVersion === 2), 6_000);
+  setMembers('abc', b);
+  await until(() => ended.some(({ peer, mapVersion }) => peer === b.id && mapVersion === 3), 3_000);
+  await until(() => ended.some(({ peer, mapVersion }) => peer === c.id && mapVersion === 3), 6_000);
 
-  setPeers(c.id);
+  setMembers('ac', a);
   expect(antiEntropy.rounds().map(({ peer }) => peer)).toEqual(['c']);
   await antiEntropy.stop();
-  expect(errors).toEqual([]);
+  expect(errorsOf(a.node)).toEqual([]);
 });

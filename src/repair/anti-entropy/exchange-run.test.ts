@@ -2,8 +2,9 @@
 
 import fc from 'fast-check';
 import { expect, test, vi } from 'vitest';
-import { bucketOf, ComparableReplica, keyOf } from '../../../test/support/services/comparable-replica.ts';
+import { ComparableReplica } from '../../../test/support/services/comparable-replica.ts';
 import { compare, pair, twoMembers as two } from '../../../test/support/services/compared-pair.ts';
+import { adoptMap, bucketOf, keyOf, replace } from '../../../test/support/services/wired-node.ts';
 import { compareBytes } from '../../core/bytes.ts';
 import { nodeId, partitionId } from '../../core/identity.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
@@ -15,18 +16,30 @@ import type { CallOutcome } from '../../peer-link/call-outcome.ts';
 import type { ReplyBody } from '../../peer-link/peer-calls.ts';
 import { noCounts, runExchange } from './exchange-run.ts';
 
+/** The durable watermark, which rises whenever a peer makes the replica flush. */
+const markOf = ({ node }: ComparableReplica): number => node.store.identity.storedMark;
+
+/** Returns the keys that the replica defers to a repair across all replicas. */
+function keysLeftBy({ node }: ComparableReplica): readonly string[] {
+  const keys: string[] = [];
+  replace(node.coordinator, { repairLater: (_bucket, key) => void keys.push(Buffer.from(key).toString()) });
+  return keys;
+}
+
 test('two equal replicas exchange only a few hundred bytes', async () => {
   const { a, b } = await pair();
   for (let i = 0; i < 100; i++) await b.receive(`k${i}`, await a.write(`k${i}`, `v${i}`));
+  const markBefore = markOf(b);
   const { outcome, counts } = await compare(a, b);
   const { replicaId, generation, openedAtMark } = b.hello;
+  expect(markOf(b)).toBeGreaterThan(markBefore);
   expect(outcome).toEqual({
     kind: 'equal',
     isPeerReliable: true,
-    storedMark: 1,
+    storedMark: markOf(b),
     process: { replicaId, generation, openedAtMark },
     mapVersion: 1,
-    store: { replica: replicaId, newestEpoch: 1, keepsHints: false },
+    store: { replica: replicaId, newestEpoch: b.node.closing.ownStore.newestEpoch, keepsHints: false },
   });
   expect(counts).toMatchObject({ progress: 1, partitionsCompared: 8, keysCompared: 0, keysRepaired: 0 });
   expect(a.traffic.calls).toBe(2);
@@ -36,13 +49,13 @@ test('two equal replicas exchange only a few hundred bytes', async () => {
 test("reports the peer's log position from the start of the exchange, because later writes were not compared", async () => {
   const { a, b } = await pair();
   await b.write('k', 'v');
-  b.logPlace = { log: 1, position: 1 };
+  replace(b.node.changeFeed, { writtenPlace: { log: 1, position: 1 } });
   b.intercept = ({ $case }) => {
-    if ($case === 'listLeaf') b.logPlace = { log: 1, position: 2 };
+    if ($case === 'listLeaf') replace(b.node.changeFeed, { writtenPlace: { log: 1, position: 2 } });
     return undefined;
   };
   expect((await compare(a, b)).outcome).toMatchObject({ kind: 'equal', place: { log: 1, position: 1 } });
-  expect(b.logPlace.position).toBe(2);
+  expect(b.node.changeFeed.writtenPlace?.position).toBe(2);
 });
 
 test('restores a record that is cached in memory but lost on disk', async () => {
@@ -173,11 +186,12 @@ test('a dry run counts differences without repairing them, and a bucket repair t
   const { a, b } = await pair({ ...two, buckets });
   for (let i = 0; i < 20; i++) await a.write(`k${i}`, 'v', i < 5 ? 'other' : 'default');
   const before = [await a.contents(), await b.contents()];
+  const mark = markOf(b);
   const dry = await compare(a, b, { dryRun: true });
   expect(dry.outcome).toEqual({ kind: 'looked' });
   expect(dry.counts).toMatchObject({ keysDiffering: 20, keysRepaired: 0 });
   expect([await a.contents(), await b.contents()]).toEqual(before);
-  expect(b.settled).toBe(0);
+  expect(markOf(b)).toBe(mark);
 
   const one = await compare(a, b, { bucket: 'other' });
   expect(one.outcome).toEqual({ kind: 'looked' });
@@ -303,6 +317,7 @@ test('leaves a corrupt record on the peer to a repair that reads all replicas', 
   const { a, b } = await pair();
   await b.receive('k', await a.write('k', 'v'));
   await a.write('other', 'v');
+  const [left, mark] = [keysLeftBy(a), markOf(b)];
   b.intercept = ({ $case, ...call }) => {
     const { value } = call as { value: { key?: Uint8Array } };
     if (
@@ -317,8 +332,8 @@ test('leaves a corrupt record on the peer to a repair that reads all replicas', 
   const { outcome, counts } = await compare(a, b);
   expect(outcome).toEqual({ kind: 'looked' });
   expect(counts).toMatchObject({ keysDiffering: 1, keysRepaired: 0, keysLeft: 1 });
-  expect(a.leftToAll).toEqual([Buffer.from(keyOf('other')).toString()]);
-  expect(b.settled).toBe(0);
+  expect(left).toEqual([Buffer.from(keyOf('other')).toString()]);
+  expect(markOf(b)).toBe(mark);
 });
 
 test('does not replace a corrupt local record with the copy of a single peer', async () => {
@@ -326,9 +341,10 @@ test('does not replace a corrupt local record with the copy of a single peer', a
   await b.write('k', 'v');
   vi.spyOn(a.records, 'readStored').mockReturnValue({ kind: 'corrupt' });
   const merge = vi.spyOn(a.records, 'merge');
+  const left = keysLeftBy(a);
   await compare(a, b);
   expect(merge).not.toHaveBeenCalled();
-  expect(a.leftToAll).toEqual([Buffer.from(keyOf('k')).toString()]);
+  expect(left).toEqual([Buffer.from(keyOf('k')).toString()]);
 });
 
 test('ends the exchange on malformed hashes or listings', async () => {
@@ -369,43 +385,48 @@ test('reports incomplete trees, and stops on request', async () => {
 test('requires both nodes to have the same map, and ends if the map changes', async () => {
   const { a, b } = await pair();
   for (let i = 0; i < 20; i++) await a.write(`k${i}`, 'v');
-  b.mapVersion = 2;
+  adoptMap(b.node);
   const otherMap = { kind: 'failed', why: 'other-map' };
   expect((await compare(a, b)).outcome).toMatchObject(otherMap);
   expect((await b.contents()).size).toBe(0);
 
   // The local map changes when the first record is sent, so the rest are neither sent nor counted as left.
-  a.mapVersion = 2;
+  adoptMap(a.node);
   b.intercept = (body) => {
-    if (body.$case === 'merge') a.mapVersion = 3;
+    if (body.$case === 'merge' && a.node.layout.version === 2) adoptMap(a.node);
     return undefined;
   };
   const { outcome, counts } = await compare(a, b);
   expect(outcome).toMatchObject(otherMap);
   expect(counts.keysLeft).toBe(0);
 
-  b.mapVersion = 3;
+  adoptMap(b.node);
   b.intercept = (body) => {
-    if (body.$case === 'endComparison') a.mapVersion = 4;
+    if (body.$case === 'endComparison' && a.node.layout.version === 3) adoptMap(a.node);
     return undefined;
   };
   expect((await compare(a, b)).outcome).toMatchObject(otherMap);
-  b.mapVersion = 4;
+  adoptMap(b.node);
   expect((await compare(a, b)).outcome).toMatchObject({ kind: 'equal', mapVersion: 4 });
 });
 
 test('adopts the collection progress of the peer before reporting success', async () => {
-  const { a, b } = await pair();
+  const { a, b } = await pair({ ...two, members: ['a', 'b', 'c'], buckets: [bucketOf('default', 2)] });
   const process = { replicaId: 5, generation: 6, openedAtMark: 7 };
-  b.history = {
-    collected: [{ partition: partitionId(3), diedAt: 1.7e15 }],
-    fences: [{ nodeId: nodeId('c'), ...process, mark: Number.MAX_SAFE_INTEGER }],
-    promises: [],
-  };
+  const collected = [{ partition: partitionId(3), diedAt: 1.7e15 }];
+  const fences = [{ nodeId: nodeId('c'), ...process, mark: Number.MAX_SAFE_INTEGER }];
+  const { endComparison } = b.node.peerCalls;
+  replace(b.node.peerCalls, {
+    endComparison: async (...call) => {
+      const { value } = (await endComparison(...call)) as Extract<ReplyBody, { $case: 'comparisonEnded' }>;
+      return { $case: 'comparisonEnded', value: { ...value, collected, fences } };
+    },
+  });
   expect((await compare(a, b)).outcome.kind).toBe('equal');
-  expect(a.toldHistories).toEqual([b.history]);
+  expect(a.node.store.tombstones.collected(partitionId(3)).diedMicros).toBe(1.7e15);
+  expect(a.node.exchanges.fences()).toEqual([{ node: 'c', process, mark: Number.MAX_SAFE_INTEGER }]);
   const take = async (): Promise<void> => {
-    a.mapVersion = 2;
+    adoptMap(a.node);
   };
   const slow = { ...a.comparing(b), history: { take, awaitJournal: () => undefined } };
   const request = {

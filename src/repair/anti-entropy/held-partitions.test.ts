@@ -54,7 +54,7 @@ test('a new map keeps the trees of remaining partitions, builds new ones and dro
   for (let poll = 0; poll < 2; poll++) {
     node.fire('store');
     await node.rest();
-    await node.commit.flush();
+    await node.store.flush();
   }
   expect(await storedCopies(engine)).toEqual([0, 1]);
   const sharedBefore = node.trees.sharedPartitions(peer, stableOwnerClass(3), 'held');
@@ -69,7 +69,7 @@ test('a new map keeps the trees of remaining partitions, builds new ones and dro
   await fill(node, 30);
   await expectTrue(node);
   expect(node.trees.progress.rebuilt).toBe(2);
-  await node.commit.flush();
+  await node.store.flush();
   expect(await storedCopies(engine)).toEqual([]);
 
   // When the first partition returns, its trees include the writes made while it was untracked.
@@ -159,6 +159,6 @@ test('removes records from their trees when their bucket is deleted or changes i
   await expectTrue(next);
   expect(next.trees.ownerClasses).toEqual([3]);
   // Trees stored under the old rules would be trusted if those rules returned.
-  await next.commit.flush();
+  await next.store.flush();
   expect(await storedCopies(engine)).toEqual([]);
 });

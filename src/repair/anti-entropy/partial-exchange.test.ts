@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest';
-import { keyOf } from '../../../test/support/services/comparable-replica.ts';
 import { compare, pair } from '../../../test/support/services/compared-pair.ts';
+import { keyOf } from '../../../test/support/services/wired-node.ts';
 import { partitionId } from '../../core/identity.ts';
 
 const keys = Array.from({ length: 200 }, (_, number) => `k${number}`);

@@ -2,8 +2,8 @@
 
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
-import { keyOf } from '../../../test/support/services/comparable-replica.ts';
 import { compare, pair } from '../../../test/support/services/compared-pair.ts';
+import { keyOf } from '../../../test/support/services/wired-node.ts';
 import type { Dot } from '../../core/causality/clocks.ts';
 import type { Version } from '../../core/causality/record.ts';
 import { encodeRecord } from '../../core/causality/record-codec.ts';

@@ -52,14 +52,11 @@ async function count(engine: ControlledEngine, range: typeof allTrees): Promise<
 
 test('an empty store is ready immediately, and any other store once its records are read', async () => {
   const engine = new ControlledEngine();
-  const node = new TreeNode(engine);
-  expect(node.trees.ready(3)).toBe(false);
-  await node.trees.open();
+  const node = await TreeNode.load(engine);
   expect(node.trees.ready(3)).toBe(true);
   await fill(node, places(100));
 
-  const next = new TreeNode(engine);
-  await next.trees.open();
+  const next = await TreeNode.load(engine);
   expect(next.trees.ready(2)).toBe(false);
   expect(
     Buffer.from(next.trees.hashes(peer, stableOwnerClass(3), 'held', 2, [0]) ?? []).toString('hex'),
@@ -102,7 +99,7 @@ test('saves the trees of a partition once it is idle', async () => {
   expect(node.trees.progress.stored).toBe(0);
   node.fire('store');
   await node.rest();
-  await node.commit.flush();
+  await node.store.flush();
   expect(node.trees.progress.stored).toBe(partitions);
 });
 
@@ -112,8 +109,7 @@ test('ignores and removes stored trees that are corrupt', async () => {
   await fill(node, places(100));
   await node.trees.stop();
   await engine.replace(allTrees, flipBit);
-  const next = new TreeNode(engine);
-  await next.trees.open();
+  const next = await TreeNode.load(engine);
   expect(next.trees.progress).toMatchObject({ unbuilt: partitions, stored: 0 });
   expect(await count(engine, allTrees)).toBe(0);
   next.trees.start();

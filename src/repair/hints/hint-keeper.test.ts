@@ -1,9 +1,16 @@
 import { crc32 } from 'node:zlib';
 import { expect, test, vi } from 'vitest';
 import { brokenDisk } from '../../../test/support/fakes/controlled-engine.ts';
-import { partial } from '../../../test/support/fakes/partial.ts';
-import { HintReports, hintLayout } from '../../../test/support/services/hint-layout.ts';
-import { a, b, bucket, keyOf, openStore, written } from '../../../test/support/services/hinting-node.ts';
+import {
+  a,
+  adoptChange,
+  b,
+  bucket,
+  openStore,
+  placeKeys,
+} from '../../../test/support/services/hinting-node.ts';
+import { written } from '../../../test/support/services/single-replica.ts';
+import { errorsOf, keyOf } from '../../../test/support/services/wired-node.ts';
 import { MalformedError } from '../../core/binary.ts';
 import { encodeRecord } from '../../core/causality/record-codec.ts';
 import type { KeepHint } from '../../gen/kindred/peer/v1/peer.ts';
@@ -14,17 +21,8 @@ import { HintKeeper } from './hint-keeper.ts';
 test('stores missed writes in the background, and limits the bytes that wait for the disk', async () => {
   const store = await openStore();
   const { record } = written(await store.write('other', 'v'));
-  const { log, metrics, dropped, errors: unexpected } = new HintReports();
-  const keeper = new HintKeeper(
-    {
-      hints: store.hints,
-      log,
-      metrics: partial(metrics),
-      layout: hintLayout(),
-      peers: partial({ storedMarkOf: () => 5 }),
-    },
-    2 * encodeRecord(record, crc32).length,
-  );
+  const { dropped } = store;
+  const keeper = new HintKeeper(store, 2 * encodeRecord(record, crc32).length);
   store.engine.hold();
   for (const name of ['k1', 'k2', 'k3'])
     keeper.missed(a, { recordKey: keyOf(name), bucket }, encodeRecord(record, crc32), true);
@@ -32,45 +30,29 @@ test('stores missed writes in the background, and limits the bytes that wait for
   store.engine.release();
   while (store.hints.targets().get(a)?.count !== 3) await new Promise((resolve) => setImmediate(resolve));
   await new Promise((resolve) => setImmediate(resolve));
-  expect(store.hints.get(a, keyOf('k1'))).toMatchObject({ receiverMark: 5, counted: false, madeHere: false });
+  expect(store.hints.get(a, keyOf('k1'))).toMatchObject({ receiverMark: 7, counted: false, madeHere: false });
   keeper.missed(a, { recordKey: keyOf('k4'), bucket }, encodeRecord(record, crc32), true);
   await new Promise((resolve) => setImmediate(resolve));
-  expect([dropped.length, unexpected]).toEqual([1, []]);
+  expect([dropped.length, errorsOf(store)]).toEqual([1, []]);
 
   const full = await openStore(store.engine, store.hints.bytes);
-  const another = new HintKeeper(
-    {
-      hints: full.hints,
-      log,
-      metrics: partial(metrics),
-      layout: hintLayout(),
-      peers: partial({ storedMarkOf: () => 0 }),
-    },
-    100,
-  );
-  another.missed(b, { recordKey: keyOf('k5'), bucket }, encodeRecord(record, crc32), true);
+  full.hintKeeper.missed(b, { recordKey: keyOf('k5'), bucket }, encodeRecord(record, crc32), true);
   await new Promise((resolve) => setImmediate(resolve));
-  expect(dropped.at(-1)).toBe('b full');
+  expect(full.dropped.at(-1)).toBe('b full');
 });
 
 test('keepHint reports whether the hint was stored, and rejects invalid requests', async () => {
   const store = await openStore();
   const { record } = written(await store.write('other', 'v'));
   const bytes = encodeRecord(record, crc32);
-  let isLeaving = false;
-  const layout = hintLayout({ bucket, members: ['self', 'a', 'b'], isLeaving: () => isLeaving });
-  const keeper = new HintKeeper(
-    partial({ ...new HintReports(), hints: store.hints, layout, peers: { storedMarkOf: () => 0 } }),
-    100,
-  );
   const ask = (call: Partial<KeepHint>): Promise<ReplyBody> =>
-    keeper.keepHint({ target: 'a', key: keyOf('k'), record: bytes, targetMark: 9, ...call });
+    store.hintKeeper.keepHint({ target: 'a', key: keyOf('k'), record: bytes, targetMark: 9, ...call });
   expect(await ask({})).toEqual({ $case: 'hintKept', value: { stored: true } });
   expect(store.hints.get(a, keyOf('k'))).toMatchObject({ receiverMark: 9, counted: true, madeHere: false });
-  isLeaving = true;
+  adoptChange(store, true);
   expect(await ask({ key: keyOf('k2') })).toEqual({ $case: 'hintKept', value: { stored: false } });
   expect(store.hints.get(a, keyOf('k2'))).toBeUndefined();
-  isLeaving = false;
+  adoptChange(store);
   for (const nonsense of [
     { target: 'self' },
     { target: 'nobody' },
@@ -87,15 +69,11 @@ test('keepHint reports whether the hint was stored, and rejects invalid requests
 test('hints for other regions may use half of the bytes that wait for the disk, and are not fsynced', async () => {
   const store = await openStore();
   const { bytes } = written(await store.write('other', 'v'));
-  const { log, metrics, dropped } = new HintReports();
-  const layout = hintLayout({ remote: [b], ownersOf: () => ({ replicas: [a, b] }) });
+  placeKeys(store, [a, b], [b]);
   const keep = vi.spyOn(store.hints, 'keep');
-  const keeper = new HintKeeper(
-    { hints: store.hints, log, metrics: partial(metrics), layout, peers: partial({ storedMarkOf: () => 5 }) },
-    4 * bytes.length,
-  );
+  const keeper = new HintKeeper(store, 4 * bytes.length);
   for (const [at, target] of [b, b, b, a, a, a].entries())
     keeper.missed(target, { recordKey: keyOf(`k${at}`), bucket }, bytes, true);
-  expect(dropped).toEqual(['b too-many-waiting', 'a too-many-waiting']);
+  expect(store.dropped).toEqual(['b too-many-waiting', 'a too-many-waiting']);
   expect(keep.mock.calls.map(([, , , { sync }]) => sync)).toEqual([false, false, true, true]);
 });

@@ -1,15 +1,8 @@
 import { expect, test, vi } from 'vitest';
-import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import { startReplay, Target } from '../../../test/support/services/hint-replaying.ts';
-import {
-  a,
-  b,
-  keep,
-  keyOf,
-  openStore,
-  valuesOf,
-  written,
-} from '../../../test/support/services/hinting-node.ts';
+import { a, b, keep, openStore, valuesOf, warningsOf } from '../../../test/support/services/hinting-node.ts';
+import { written } from '../../../test/support/services/single-replica.ts';
+import { errorsOf, keyOf, replace } from '../../../test/support/services/wired-node.ts';
 import { emptyContext } from '../../core/causality/record.ts';
 import { nodeId } from '../../core/identity.ts';
 
@@ -18,12 +11,12 @@ test('stores a hint for each replica while all are down, and replays them when t
   expect(written(await store.write('k', 'v')).hinted).toBe(2);
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
-  const { look: poll, replayed } = startReplay(store.hints, targets);
+  const { look: poll } = startReplay(store, targets);
   await poll();
-  expect([targets.a.values('k'), targets.b.values('k'), replayed]).toEqual([['v'], [], ['a 1']]);
+  expect([targets.a.values('k'), targets.b.values('k'), store.replayed]).toEqual([['v'], [], ['a 1']]);
   targets.b.up = true;
   await poll();
-  expect([targets.b.values('k'), replayed, store.hints.bytes]).toEqual([['v'], ['a 1', 'b 1'], 0]);
+  expect([targets.b.values('k'), store.replayed, store.hints.bytes]).toEqual([['v'], ['a 1', 'b 1'], 0]);
 });
 
 test('hints survive a restart', async () => {
@@ -31,7 +24,7 @@ test('hints survive a restart', async () => {
   await before.write('k', 'v');
   const after = await openStore(before.engine);
   const targets = { a: new Target(), b: new Target() };
-  const { look: poll } = startReplay(after.hints, targets);
+  const { look: poll } = startReplay(after, targets);
   await poll();
   expect([targets.a.values('k'), targets.b.values('k'), after.hints.bytes]).toEqual([['v'], ['v'], 0]);
 });
@@ -41,7 +34,7 @@ test('keeps and retries an unconfirmed hint', async () => {
   await store.write('k', 'v');
   const targets = { a: new Target(), b: new Target() };
   targets.a.response = 'unreachable';
-  const { look: poll } = startReplay(store.hints, targets);
+  const { look: poll } = startReplay(store, targets);
   await poll();
   await poll();
   expect([targets.a.deliveries, store.hints.targets().get(a)?.count]).toEqual([2, 1]);
@@ -57,7 +50,7 @@ test('a rejected hint does not block later hints', async () => {
   targets.a.before = async (recordKey) => {
     targets.a.response = Buffer.from(recordKey).toString().endsWith('k1') ? 'rejected' : 'confirmed';
   };
-  const { look: poll, replayed, rejected } = startReplay(store.hints, targets, { inFlightMax: 1 });
+  const { look: poll, rejected } = startReplay(store, targets, { inFlightMax: 1 });
   await poll();
   await poll();
   expect([targets.a.values('k1'), targets.a.values('k2'), targets.a.values('k3')]).toEqual([
@@ -66,7 +59,7 @@ test('a rejected hint does not block later hints', async () => {
     ['v'],
   ]);
   expect(store.hints.targets().get(a)?.count).toBe(1);
-  expect(replayed.filter((line) => line.startsWith('a'))).toEqual(['a 2']);
+  expect(store.replayed.filter((line) => line.startsWith('a'))).toEqual(['a 2']);
   // Each rejection requests a repair, because the target can't accept the hint until its record is repaired.
   expect(rejected).toEqual([`default\0k1`, `default\0k1`]);
 });
@@ -77,7 +70,7 @@ test('backs off from a target that rejects every hint, until it accepts one or g
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
   targets.a.response = 'rejected';
-  const { look: poll, rejected } = startReplay(store.hints, targets);
+  const { look: poll, rejected } = startReplay(store, targets);
   const triesWithin = async (seconds: number): Promise<number> => {
     const before = targets.a.deliveries;
     for (let i = 0; i < 2 * seconds; i++) await poll();
@@ -112,7 +105,7 @@ test('resends a hint that was replaced while in flight', async () => {
     targets.a.before = () => Promise.resolve();
     await store.write('k', 'new', first.context);
   };
-  const { look: poll } = startReplay(store.hints, targets);
+  const { look: poll } = startReplay(store, targets);
   await poll();
   expect([targets.a.values('k'), store.hints.targets().get(a)?.count]).toEqual([['old'], 1]);
   await poll();
@@ -124,15 +117,18 @@ test('a duplicate delivery changes nothing, and the hint is eventually removed',
   for (const name of ['k1', 'k2']) await store.write(name, 'v');
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
-  const env = new FakeEnv();
-  const { look: poll, replayed } = startReplay(store.hints, targets, { env });
-  env.rarePaths.add('hint-delivered-twice');
+  const { look: poll } = startReplay(store, targets);
+  store.time.rarePaths.add('hint-delivered-twice');
   await poll();
-  expect([targets.a.deliveries, store.hints.targets().get(a)?.count, replayed]).toEqual([2, 2, []]);
-  env.rarePaths.clear();
-  env.rarePaths.add('hint-batch-of-one');
+  expect([targets.a.deliveries, store.hints.targets().get(a)?.count, store.replayed]).toEqual([2, 2, []]);
+  store.time.rarePaths.clear();
+  store.time.rarePaths.add('hint-batch-of-one');
   await poll();
-  expect([targets.a.deliveries, store.hints.targets().get(a)?.count, replayed]).toEqual([3, 1, ['a 1']]);
+  expect([targets.a.deliveries, store.hints.targets().get(a)?.count, store.replayed]).toEqual([
+    3,
+    1,
+    ['a 1'],
+  ]);
   await poll();
   expect([targets.a.values('k1'), targets.a.values('k2')]).toEqual([['v'], ['v']]);
   expect(store.hints.targets().get(a)).toBe(undefined);
@@ -144,7 +140,7 @@ test('a stop waits for the in-flight hint and sends no more', async () => {
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
   let stopped: Promise<void> | undefined;
-  const { look: poll, replay, errors } = startReplay(store.hints, targets, { inFlightMax: 1 });
+  const { look: poll, replay } = startReplay(store, targets, { inFlightMax: 1 });
   targets.a.before = async () => {
     stopped ??= replay.stop();
   };
@@ -152,7 +148,7 @@ test('a stop waits for the in-flight hint and sends no more', async () => {
   await stopped;
   await store.engine.close();
   await poll();
-  expect([targets.a.deliveries, errors]).toEqual([1, []]);
+  expect([targets.a.deliveries, errorsOf(store)]).toEqual([1, []]);
 });
 
 test('rejects a record that is too large to send, so that it cannot block later hints', async () => {
@@ -170,11 +166,10 @@ test('rejects a record that is too large to send, so that it cannot block later 
 
 test('sends the oldest hints first, up to the in-flight limit', async () => {
   const store = await openStore();
-  // Hints of equal age sort by key, and a 1 ms timer may fire before the clock reaches the next millisecond.
+  // Hints of equal age sort by key.
   for (const name of ['c', 'b', 'a']) {
     await store.write(name, 'v');
-    const keptAtMs = Date.now();
-    while (Date.now() <= keptAtMs + 1) await new Promise((resolve) => setImmediate(resolve));
+    store.time.advance(2);
   }
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
@@ -190,7 +185,7 @@ test('sends the oldest hints first, up to the in-flight limit', async () => {
       };
     });
   };
-  const { look: poll, replay } = startReplay(store.hints, targets, { inFlightMax: 2 });
+  const { look: poll, replay } = startReplay(store, targets, { inFlightMax: 2 });
   const looking = poll();
   while (order.length < 2) await new Promise((resolve) => setImmediate(resolve));
   for (let i = 0; i < 20; i++) await new Promise((resolve) => setImmediate(resolve));
@@ -207,7 +202,7 @@ test('limits the bytes per second to a target, and charges the background thrott
   for (const name of ['k1', 'k2', 'k3']) await store.write(name, 'x'.repeat(5_000));
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
-  const { look: poll, granted } = startReplay(store.hints, targets, { bytesPerSecond: 5_000 });
+  const { look: poll, granted } = startReplay(store, targets, { bytesPerSecond: 5_000 });
   await poll();
   // The first hint is charged in full, so the second waits for one second.
   expect(targets.a.deliveries).toBe(1);
@@ -224,7 +219,7 @@ test('a stop does not wait for the rate limit', async () => {
   for (const name of ['k1', 'k2']) await store.write(name, 'x'.repeat(5_000));
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
-  const { look: poll, replay } = startReplay(store.hints, targets, { bytesPerSecond: 10 });
+  const { look: poll, replay } = startReplay(store, targets, { bytesPerSecond: 10 });
   await poll();
   await replay.stop();
   expect([targets.a.deliveries, store.hints.targets().get(a)?.count]).toEqual([1, 1]);
@@ -236,9 +231,13 @@ test('drops and counts a hint that may be older than tombstones that its target 
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
   targets.a.response = 'outdated';
-  const { look: poll, dropped, replayed } = startReplay(store.hints, targets);
+  const { look: poll } = startReplay(store, targets);
   await poll();
-  expect([dropped, replayed, store.hints.targets().get(a)]).toEqual([['a outdated'], [], undefined]);
+  expect([store.dropped, store.replayed, store.hints.targets().get(a)]).toEqual([
+    ['a outdated'],
+    [],
+    undefined,
+  ]);
 });
 
 test('logs dropped hints for acknowledged writes per target, once a minute and at shutdown', async () => {
@@ -250,15 +249,15 @@ test('logs dropped hints for acknowledged writes per target, once a minute and a
   targets.b.up = false;
   targets.a.response = 'outdated';
   targets.b.response = 'outdated';
-  const { look: poll, replay, dropped, countedDropped } = startReplay(store.hints, targets);
+  const { look: poll, replay } = startReplay(store, targets);
   await poll();
-  expect([dropped.length, countedDropped]).toEqual([3, []]);
+  expect([store.dropped.length, warningsOf(store)]).toEqual([3, []]);
   await poll(60_000);
-  expect(countedDropped).toEqual(['a 2']);
+  expect(warningsOf(store)).toEqual(['a 2']);
   targets.b.up = true;
   await poll();
   await replay.stop();
-  expect([dropped.length, countedDropped]).toEqual([5, ['a 2', 'b 2']]);
+  expect([store.dropped.length, warningsOf(store)]).toEqual([5, ['a 2', 'b 2']]);
 });
 
 test('a write that only this node knows is sent with the watermark from its first attempt', async () => {
@@ -268,7 +267,7 @@ test('a write that only this node knows is sent with the watermark from its firs
   const targets = { a: new Target(), b: new Target() };
   targets.a.response = 'unreachable';
   targets.b.up = false;
-  const { look: poll } = startReplay(store.hints, targets, { inFlightMax: 1, replicas: [a, b] });
+  const { look: poll } = startReplay(store, targets, { inFlightMax: 1, replicas: [a, b] });
   await poll();
   expect(targets.a.marks).toEqual([42]);
   // From here on, the other target's hint could predate a deletion, so it records the current watermark.
@@ -286,7 +285,7 @@ test('a queued hint uses the watermark from when the hint for another target was
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
   let heard = 42;
-  const { look: poll } = startReplay(store.hints, targets, {
+  const { look: poll } = startReplay(store, targets, {
     markOf: () => heard,
     // While the hint for `a` waits for the throttle, the hint for `b` is sent.
     take: async () => {
@@ -306,17 +305,13 @@ test('hints expire while their target is down, unless they counted toward an ack
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
   targets.b.up = false;
-  // The store timestamps hints with the real clock.
-  const startedMicros = Date.now() * 1_000;
-  const env = new FakeEnv();
-  const wallMicros = (): number => startedMicros + env.clock.monotonicMs() * 1_000;
-  const { look: poll, dropped } = startReplay(store.hints, targets, { env, wallMicros, ageMsMax: 60_000 });
+  const { look: poll } = startReplay(store, targets, { ageMsMax: 60_000 });
   await poll(50_000);
-  expect(dropped).toEqual([]);
+  expect(store.dropped).toEqual([]);
   await poll(11_000);
   // Run the next sweep.
   await poll(4_000);
-  expect(dropped).toEqual(['a too-old']);
+  expect(store.dropped).toEqual(['a too-old']);
   expect([store.hints.targets().get(a)?.count, store.hints.targets().get(b)?.count]).toEqual([1, 2]);
 });
 
@@ -327,20 +322,21 @@ test('only one expiry sweep reads the hints that never expire', async () => {
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
   targets.b.up = false;
-  const startedMicros = Date.now() * 1_000;
-  const env = new FakeEnv();
   let setBackMicros = 0;
-  const wallMicros = (): number => startedMicros + env.clock.monotonicMs() * 1_000 - setBackMicros;
-  const { look: poll, dropped } = startReplay(store.hints, targets, { env, wallMicros, ageMsMax: 60_000 });
+  const { wallMicros } = store.env.clock;
+  replace(store.env.clock, { wallMicros: () => wallMicros() - setBackMicros });
+  const { look: poll } = startReplay(store, targets, { ageMsMax: 60_000 });
   await poll(64_000);
   await poll(3_000);
   const read = vi.spyOn(store.hints, 'at');
   await poll(3_000);
   expect(read).toHaveBeenCalledTimes(0);
   // The sweep still finds later hints.
+  setBackMicros = 69_000_000;
   await keep(store, 'k3', record, { target: b });
+  setBackMicros = 0;
   await poll(3_000);
-  expect([dropped, read.mock.calls.length]).toEqual([['b too-old'], 1]);
+  expect([store.dropped, read.mock.calls.length]).toEqual([['b too-old'], 1]);
   // It also finds hints that sort earlier because the clock jumped back.
   setBackMicros = 100_000_000;
   await poll(3_000);
@@ -355,8 +351,8 @@ test('a hint that was replayed before the store was rolled back keeps its origin
   const store = await openStore();
   await store.write('k', 'v');
   const targets = { a: new Target(), b: new Target() };
-  const settled = [{ store: store.identity.replicaId, newest: Number.MAX_SAFE_INTEGER }];
-  await startReplay(store.hints, targets, { settled }).look();
+  const settled = [{ store: store.identity.replica, newest: Number.MAX_SAFE_INTEGER }];
+  await startReplay(store, targets, { settled }).look();
   expect([targets.a.marks, targets.b.marks]).toEqual([[7], [7]]);
 });
 
@@ -367,7 +363,7 @@ test('sends a misplaced hint to the current replicas, and removes it once all ha
   const targets = { a: new Target(), b: new Target(), c: new Target() };
   targets.a.up = false;
   targets.c.response = 'unreachable';
-  const { look: poll } = startReplay(store.hints, targets, { replicas: [b, c] });
+  const { look: poll } = startReplay(store, targets, { replicas: [b, c] });
   await poll();
   expect([targets.a.deliveries, targets.b.values('k'), store.hints.targets().get(a)?.count]).toEqual([
     0,
@@ -395,7 +391,7 @@ test('retries a misplaced hint at an unreachable replica while its target stays 
   targets.a.up = false;
   targets.b.up = false;
   targets.c.up = false;
-  const { look: poll } = startReplay(store.hints, targets, { replicas: [c] });
+  const { look: poll } = startReplay(store, targets, { replicas: [c] });
   await poll();
   // No replica is up, so the hint stays unsent.
   expect([targets.c.deliveries, store.hints.get(a, keyOf('k'))?.unsent]).toEqual([0, true]);
@@ -410,16 +406,20 @@ test('a hint that one replica accepted is not lost when another rejects it as ou
   await store.write('k', 'v');
   const targets = { b: new Target(), c: new Target() };
   targets.c.response = 'outdated';
-  const { look: poll, dropped } = startReplay(store.hints, targets, { replicas: [b, nodeId('c')] });
+  const { look: poll } = startReplay(store, targets, { replicas: [b, nodeId('c')] });
   await poll();
-  expect([targets.b.values('k'), store.hints.targets().get(a), dropped]).toEqual([['v'], undefined, []]);
+  expect([targets.b.values('k'), store.hints.targets().get(a), store.dropped]).toEqual([
+    ['v'],
+    undefined,
+    [],
+  ]);
 });
 
 test('sends the hints for a former member to the current replicas', async () => {
   const store = await openStore();
   await store.write('k', 'v');
   const targets = { b: new Target() };
-  const { look: poll } = startReplay(store.hints, targets, { replicas: [b] });
+  const { look: poll } = startReplay(store, targets, { replicas: [b] });
   await poll();
   expect([targets.b.values('k'), store.hints.bytes]).toEqual([['v'], 0]);
 });
@@ -428,9 +428,9 @@ test('drops and counts the hints of a deleted bucket', async () => {
   const store = await openStore();
   await store.write('k', 'v');
   const targets = { a: new Target(), b: new Target() };
-  const { look: poll, dropped } = startReplay(store.hints, targets, { replicas: undefined });
+  const { look: poll } = startReplay(store, targets, { replicas: undefined });
   await poll();
-  expect([dropped.sort(), store.hints.bytes, targets.a.deliveries]).toEqual([
+  expect([store.dropped.toSorted(), store.hints.bytes, targets.a.deliveries]).toEqual([
     ['a no-bucket', 'b no-bucket'],
     0,
     0,

@@ -1,14 +1,8 @@
 import { expect, test } from 'vitest';
 import { brokenDisk } from '../../../test/support/fakes/controlled-engine.ts';
-import {
-  a,
-  b,
-  keep,
-  keyOf,
-  openStore,
-  valuesOf,
-  written,
-} from '../../../test/support/services/hinting-node.ts';
+import { a, adoptChange, b, keep, openStore, valuesOf } from '../../../test/support/services/hinting-node.ts';
+import { written } from '../../../test/support/services/single-replica.ts';
+import { keyOf } from '../../../test/support/services/wired-node.ts';
 import { allWrites } from '../../core/causality/clocks.ts';
 import { emptyContext, mergeRecords } from '../../core/causality/record.ts';
 
@@ -98,7 +92,7 @@ test('opens a new epoch if this node holds hints for the key on behalf of anothe
 
 test('a leaving node starts no hinted writes', async () => {
   const store = await openStore();
-  store.isLeaving = true;
+  adoptChange(store, true);
   expect(await store.write('k', 'v')).toEqual({ kind: 'abandoned' });
   expect(store.hints.bytes).toBe(0);
 });

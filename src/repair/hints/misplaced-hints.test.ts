@@ -2,7 +2,9 @@
 
 import { expect, test } from 'vitest';
 import { startReplay, Target } from '../../../test/support/services/hint-replaying.ts';
-import { a, b, keep, keyOf, openStore, written } from '../../../test/support/services/hinting-node.ts';
+import { a, adoptChange, b, keep, openStore } from '../../../test/support/services/hinting-node.ts';
+import { written } from '../../../test/support/services/single-replica.ts';
+import { keyOf } from '../../../test/support/services/wired-node.ts';
 
 test('rescans the hints of an unavailable target after a placement change', async () => {
   const store = await openStore();
@@ -10,12 +12,12 @@ test('rescans the hints of an unavailable target after a placement change', asyn
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
   const replicas = [a, b];
-  const { look: poll, layout } = startReplay(store.hints, targets, { replicas });
+  const { look: poll } = startReplay(store, targets, { replicas });
   await poll();
   replicas.shift();
   await poll(60_000);
   expect([targets.b.deliveries, store.hints.targets().get(a)?.count]).toEqual([1, 1]);
-  layout.adopt();
+  adoptChange(store);
   await poll();
   expect([targets.b.values('k'), store.hints.bytes]).toEqual([['v'], 0]);
 });
@@ -25,8 +27,8 @@ test('finds a hint that a write from before a placement change stored for an una
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
   const { record } = written(await store.write('other', 'v'));
-  const { look: poll, layout } = startReplay(store.hints, targets, { replicas: [b] });
-  layout.adopt();
+  const { look: poll } = startReplay(store, targets, { replicas: [b] });
+  adoptChange(store);
   await poll();
   await keep(store, 'k', record, { counted: true });
   await poll(31_000);
@@ -37,7 +39,7 @@ test('sends new hints for a lost member to the other replicas within seconds', a
   const store = await openStore();
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
-  const { look: poll } = startReplay(store.hints, targets, { replicas: [b], lost: [a] });
+  const { look: poll } = startReplay(store, targets, { replicas: [b], lost: [a] });
   for (const name of ['k1', 'k2', 'k3']) {
     await store.write(name, 'v');
     await poll(2_000);
@@ -50,7 +52,7 @@ test('also delivers a write that is merged into an in-flight misplaced hint', as
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
   await store.write('k', 'first');
-  const { look: poll } = startReplay(store.hints, targets, { replicas: [b] });
+  const { look: poll } = startReplay(store, targets, { replicas: [b] });
   targets.b.before = async () => {
     targets.b.before = () => Promise.resolve();
     const other = written(await store.write('other', 'second'));
@@ -68,15 +70,15 @@ test.each(['outdated', 'confirmed'] as const)(
     const targets = { a: new Target(), b: new Target(), c: new Target() };
     const { record } = written(await (await openStore()).write('k', 'v'));
     await keep(store, 'k', record, { counted: true });
-    const { look: poll, layout, dropped, replay } = startReplay(store.hints, targets);
+    const { look: poll, replay } = startReplay(store, targets);
     const owners = { replicas: [a, b], groups: [[a, b]], learners: ['c'] };
-    Object.assign(layout, { ownersOfKey: () => owners });
+    Object.assign(store.layout, { ownersOfKey: () => owners });
     Object.assign(targets.a, { response: 'disk-full' });
     targets.b.response = 'outdated';
     targets.c.response = response;
     for (let i = 0; i < 2; i++) await poll();
     expect(await replay.bypassFullDisks(a, keyOf('k'), true)).toBe(response === 'confirmed');
-    expect([targets.c.deliveries > 0, dropped]).toEqual([true, []]);
+    expect([targets.c.deliveries > 0, store.dropped]).toEqual([true, []]);
     targets.a.response = 'confirmed';
     for (let i = 0; i < 2; i++) await poll(10_000);
     expect([targets.a.values('k'), store.hints.bytes]).toEqual([['v'], 0]);

@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import { startReplay, Target } from '../../../test/support/services/hint-replaying.ts';
 import { a, b, openStore } from '../../../test/support/services/hinting-node.ts';
 
@@ -18,15 +17,14 @@ test.each([
   absent.up = false;
   const waiting: (() => void)[] = [];
   receiver.before = () => new Promise((resolve) => waiting.push(resolve));
-  const env = new FakeEnv();
   const { remote, replicas = [a, b] } = row;
-  startReplay(store.hints, targets, { env, remote, replicas, inFlightMax: 2, remoteInFlightMax: 10 });
-  env.advance(500);
+  startReplay(store, targets, { remote, replicas, inFlightMax: 2, remoteInFlightMax: 10 });
+  store.time.advance(500);
   const flights: number[] = [];
   while (flights.length < row.flights.length) {
     for (let turn = 0; turn < 50; turn++) await new Promise((resolve) => setImmediate(resolve));
     flights.push(waiting.length);
-    env.advance(row.roundTripsMs[flights.length - 1] ?? row.roundTripsMs.at(-1) ?? 0);
+    store.time.advance(row.roundTripsMs[flights.length - 1] ?? row.roundTripsMs.at(-1) ?? 0);
     for (const resolve of waiting.splice(0)) resolve();
   }
   expect(flights).toEqual(row.flights);

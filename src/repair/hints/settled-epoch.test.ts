@@ -1,13 +1,10 @@
 import { expect, test } from 'vitest';
-import { partial } from '../../../test/support/fakes/partial.ts';
-import { a, b, keyOf, openStore, type Store, written } from '../../../test/support/services/hinting-node.ts';
+import { a, b, openStore, type Store } from '../../../test/support/services/hinting-node.ts';
+import { written } from '../../../test/support/services/single-replica.ts';
+import { keyOf } from '../../../test/support/services/wired-node.ts';
 import { findSettledEpoch } from './settled-epoch.ts';
 
-function settledOf({ hints, identity }: Store): Promise<number> {
-  const { replicaId, epochs } = identity;
-  // The tests await their writes, so there is nothing to flush.
-  return findSettledEpoch(partial({ hints, identity: { replicaId, epochs }, flush: async () => {} }));
-}
+const settledOf = ({ store }: Store): Promise<number> => findSettledEpoch(store);
 
 test('settles only the epochs before the oldest hinted one, and all epochs once the hints are gone', async () => {
   const store = await openStore();

@@ -2,7 +2,9 @@
 
 import { expect, test } from 'vitest';
 import { startReplay, Target } from '../../../test/support/services/hint-replaying.ts';
-import { a, keep, keyOf, openStore, written } from '../../../test/support/services/hinting-node.ts';
+import { a, adoptChange, keep, openStore } from '../../../test/support/services/hinting-node.ts';
+import { written } from '../../../test/support/services/single-replica.ts';
+import { keyOf } from '../../../test/support/services/wired-node.ts';
 import { nodeId } from '../../core/identity.ts';
 
 test('sends a queued hint to the new replica if its key moves', async () => {
@@ -12,7 +14,7 @@ test('sends a queued hint to the new replica if its key moves', async () => {
   const targets = { a: new Target(), b: new Target(), c: new Target() };
   targets.b.up = false;
   const replicas = [a];
-  const { look: poll } = startReplay(store.hints, targets, {
+  const { look: poll } = startReplay(store, targets, {
     replicas,
     take: async () => {
       replicas.splice(0, 1, c);
@@ -32,7 +34,7 @@ test('a queued hint whose bucket is deleted does not reach a new bucket with the
   const { record } = written(await store.write('other', 'new'));
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
-  const { look: poll } = startReplay(store.hints, targets, {
+  const { look: poll } = startReplay(store, targets, {
     take: async () => {
       if (await store.hints.remove(a, keyOf('k'), bytes)) await keep(store, 'k', record);
     },
@@ -46,14 +48,14 @@ test('sends a hint with the map version that selected its receivers, even if the
   await store.write('k', 'v');
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
-  let mapVersion = 1;
-  const { look: poll, mapVersions } = startReplay(store.hints, targets, { mapVersion: () => mapVersion });
+  const { look: poll, mapVersions } = startReplay(store, targets);
+  const { version } = store.layout;
   // The hint must be marked as sent on disk before it's sent.
   store.engine.hold();
   await poll();
   expect(targets.a.deliveries).toBe(0);
-  mapVersion = 2;
+  adoptChange(store);
   store.engine.release();
   await poll();
-  expect(mapVersions).toEqual([1]);
+  expect(mapVersions).toEqual([version]);
 });

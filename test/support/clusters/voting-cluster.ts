@@ -224,7 +224,6 @@ export class VotingCluster {
       storeOf: (node) => (node === id ? disk.store : undefined),
       prepare: () => {},
       dropObsolete: async () => {},
-      onFormatRaised: () => {},
     });
     return { id, disk, writes, process: { keeper, layout } };
   }

@@ -1,6 +1,6 @@
 /** Lets a test pass only the parts of a dependency that the code under test uses. */
 
-type DeepPartial<T> = T extends (...parameters: infer Parameters) => infer Result
+export type DeepPartial<T> = T extends (...parameters: infer Parameters) => infer Result
   ? (...parameters: Parameters) => DeepPartial<Result>
   : T extends Promise<infer Value>
     ? Promise<DeepPartial<Value>>

@@ -9,14 +9,12 @@ import {
   noCounts,
   runExchange,
 } from '../../../src/repair/anti-entropy/exchange-run.ts';
-import { bucketOf, ComparableReplica } from './comparable-replica.ts';
+import { type ComparableOptions, ComparableReplica } from './comparable-replica.ts';
 
-type Options = Parameters<typeof ComparableReplica.open>[1];
-
-export const twoMembers: Options = { members: ['a', 'b'], partitions: 8, buckets: [bucketOf('default', 2)] };
+export const twoMembers = { members: ['a', 'b'], partitions: 8 } as const;
 
 export async function pair(
-  options: Options = twoMembers,
+  options: ComparableOptions = twoMembers,
 ): Promise<{ readonly a: ComparableReplica; readonly b: ComparableReplica }> {
   return { a: await ComparableReplica.open('a', options), b: await ComparableReplica.open('b', options) };
 }

@@ -4,27 +4,20 @@
  */
 
 import { setImmediate } from 'node:timers/promises';
-import { BackgroundWork } from '../../../src/context/background-work.ts';
 import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
 import type { Peers } from '../../../src/membership/peers.ts';
 import type { ExchangeLink } from '../../../src/repair/anti-entropy/exchange-peer.ts';
 import { noCounts, runExchange } from '../../../src/repair/anti-entropy/exchange-run.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
 import { partial } from '../fakes/partial.ts';
-import { bucketOf, ComparableReplica } from './comparable-replica.ts';
+import { ComparableReplica } from './comparable-replica.ts';
+import { bucketOf } from './wired-node.ts';
 
 export const roundTripMs = 80;
 const stepMs = 5;
 /** A write reaches the other region after half a round trip, plus up to this delay for the relay and the disk. */
 const jitterMs = 10;
 const value = 'x'.repeat(1_000);
-/** The default settings of an idle node. */
-const backgroundRates = {
-  requestsInFlightMax: 1,
-  bytesPerSecond: 32 * 2 ** 20,
-  keysPerSecond: 10_000,
-  shareMin: 0.05,
-};
 
 export interface ExchangeCost {
   readonly tookMs: number;
@@ -99,15 +92,12 @@ export class DistantRegions {
   }
 
   async #exchange(from: ComparableReplica, to: ComparableReplica): Promise<void> {
-    const env = this.#env;
     const near = from.comparing(to);
     const link = this.#distant(near.peers.background(to.id), to);
     const request = {
       peer: to.id,
       ownerClass: stableOwnerClass(2 * this.eu.length),
-      throttle: new BackgroundWork({ env, requestsInFlight: () => 0 }, backgroundRates).throttle(
-        'comparison',
-      ),
+      throttle: from.node.background.throttle('comparison'),
       signal: new AbortController().signal,
       isRemote: this.#isTuned,
     };

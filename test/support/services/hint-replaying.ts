@@ -3,14 +3,13 @@
 import { crc32 } from 'node:zlib';
 import { mergeRecords, type VersionedRecord } from '../../../src/core/causality/record.ts';
 import { decodeRecord } from '../../../src/core/causality/record-codec.ts';
+import type { ClusterMap } from '../../../src/core/cluster-map/cluster-map.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
 import type { HintDelivery } from '../../../src/repair/core/hint.ts';
 import { HintReplay, type HintReplayOptions } from '../../../src/repair/hints/hint-replay.ts';
-import type { HintStore } from '../../../src/storage/stores/hint-store.ts';
-import { FakeEnv } from '../fakes/fake-env.ts';
 import { partial } from '../fakes/partial.ts';
-import { type HintLayoutState, HintReports, hintLayout } from './hint-layout.ts';
-import { a, b, bucket, valuesOf } from './hinting-node.ts';
+import { a, b, placeKeys, type Store, valuesOf } from './hinting-node.ts';
+import { adoptMap, replace } from './wired-node.ts';
 
 /** A replica that accepts hints while it is up. */
 export class Target {
@@ -41,58 +40,40 @@ export class Target {
 
 export interface Replaying {
   readonly replay: HintReplay;
-  readonly layout: ReturnType<typeof hintLayout>;
-  readonly replayed: string[];
   readonly rejected: string[];
-  readonly dropped: string[];
-  /** Reports of dropped hints that had counted toward a write's consistency level. */
-  readonly countedDropped: string[];
   /** The bytes of background budget granted for each hint. */
   readonly granted: number[];
   readonly mapVersions: number[];
-  readonly errors: unknown[];
   /** Advances time by one replay interval and waits until nothing is in flight. */
   look(ms?: number): Promise<void>;
 }
 
 export function startReplay(
-  hints: HintStore,
+  store: Store,
   targets: Readonly<Record<string, Target>>,
   options: Partial<HintReplayOptions> & {
-    readonly env?: FakeEnv;
-    readonly wallMicros?: () => number;
     readonly replicas?: readonly NodeId[] | undefined;
-    readonly mapVersion?: () => number;
     readonly markOf?: () => number;
     readonly take?: () => Promise<void>;
-    readonly settled?: HintLayoutState['settled'];
+    readonly settled?: ClusterMap['settled'];
     readonly lost?: readonly NodeId[];
     readonly remote?: readonly NodeId[];
   } = {},
 ): Replaying {
-  const { env = new FakeEnv(), wallMicros, markOf = () => 42, take, ...bounds } = options;
-  const { timers, random, rarePath } = env;
-  const clock = wallMicros === undefined ? env.clock : { ...env.clock, wallMicros };
-  const replicas = 'replicas' in options ? options.replicas : [a, b];
+  const { markOf = () => 42, take, settled, lost = [], remote, ...bounds } = options;
   const granted: number[] = [];
   const rejected: string[] = [];
   const mapVersions: number[] = [];
-  const { log, metrics, dropped, warnings: countedDropped, replayed, errors } = new HintReports();
-  const layout = hintLayout({
-    ...options,
-    bucket,
-    members: Object.keys(targets),
-    ownersOf: () => replicas && { replicas },
-  });
+  const change = { step: 'copy', other: store.layout.map.present, without: lost } as const;
+  adoptMap(store, { change, ...(settled && { settled }) });
+  placeKeys(store, 'replicas' in options ? options.replicas : [a, b], remote);
+  replace(store.layout, { isMember: (node) => node in targets });
+  replace(store.peers, { isUp: (node) => targets[node]?.up ?? false, storedMarkOf: markOf });
   let running = 0;
+  // The node's own replay has fixed limits, which would take thousands of hints to reach.
   const replay = new HintReplay(
     {
-      hints,
-      env: { clock, timers, random, rarePath },
-      log,
-      metrics: partial(metrics),
-      layout,
-      peers: partial({ isUp: (node) => targets[node]?.up ?? false, storedMarkOf: markOf }),
+      ...store,
       throttle: {
         take: async (_keys, bytes) => {
           granted.push(bytes);
@@ -130,18 +111,13 @@ export function startReplay(
   replay.start();
   return {
     replay,
-    layout,
-    replayed,
     rejected,
-    dropped,
-    countedDropped,
     granted,
     mapVersions,
-    errors,
     async look(ms = 500) {
       // A periodic task is skipped until its previous run has resolved, so the clock advances one interval at a time.
       for (let leftMs = ms; leftMs > 0; leftMs -= 500) {
-        env.advance(Math.min(leftMs, 500));
+        store.time.advance(Math.min(leftMs, 500));
         for (let turn = 0; turn < 10; turn++) await Promise.resolve();
       }
       for (let quiet = 0; quiet < 20; quiet = running === 0 ? quiet + 1 : 0) {

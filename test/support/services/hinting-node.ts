@@ -1,114 +1,82 @@
 /** One node's hints on an in-memory engine, and the writes that the node accepts while all replicas of a key are down. */
 
 import { crc32 } from 'node:zlib';
-import { HybridClock } from '../../../src/core/causality/clocks.ts';
-import { ClusterTime } from '../../../src/core/causality/cluster-time.ts';
 import type { CausalContext, VersionedRecord } from '../../../src/core/causality/record.ts';
 import { encodeRecord } from '../../../src/core/causality/record-codec.ts';
-import type { WriteIntent } from '../../../src/core/causality/write-intent.ts';
 import { type NodeId, nodeId } from '../../../src/core/identity.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
-import { HintedWriter } from '../../../src/repair/hints/hinted-write.ts';
 import type { HintedWrite } from '../../../src/replica/core/write-outcome.ts';
-import { type HintStore, openHintStore } from '../../../src/storage/stores/hint-store.ts';
-import type { IdentityStore } from '../../../src/storage/stores/identity-store.ts';
-import { openIdentityStore } from '../../../src/storage/stores/open-identity-store.ts';
+import type { HintStore } from '../../../src/storage/stores/hint-store.ts';
 import { ControlledEngine } from '../fakes/controlled-engine.ts';
-import { partial } from '../fakes/partial.ts';
-import { hintLayout } from './hint-layout.ts';
+import type { FakeEnv } from '../fakes/fake-env.ts';
+import { withManualClock } from '../fakes/manual-clock.ts';
+import { intentOf } from './single-replica.ts';
+import { adoptMap, bucketOf, keyOf, replace, smallRecords, type WiredNode, wiredNode } from './wired-node.ts';
 
 /** Two replicas that the node keeps hints for. */
 export const a: NodeId = nodeId('a');
 export const b: NodeId = nodeId('b');
-export const bucket: Bucket = {
-  name: 'default',
-  replication: 2,
-  readLevel: 'quorum',
-  writeLevel: 'any',
-  durability: 'sync-quorum',
-  handoff: 'strict',
-  conflictPolicy: 'siblings',
-  blindWrite: 'overwrite',
-  siblingsWarn: 25,
-  siblingsMax: 100,
-  ttlMs: undefined,
-  valueBytesMax: 4096,
-};
-const always = (): boolean => true;
+export const bucket: Bucket = bucketOf('default', 2);
 
-export interface Store {
+export interface Store extends WiredNode {
   readonly engine: ControlledEngine;
   readonly hints: HintStore;
-  readonly identity: IdentityStore;
-  isLeaving: boolean;
+  readonly time: FakeEnv;
+  /** The counts of replayed hints, as `peer count`. */
+  readonly replayed: readonly string[];
+  /** The dropped hints, as `peer reason`. */
+  readonly dropped: readonly string[];
   write(name: string, value: string, context?: CausalContext): Promise<HintedWrite>;
 }
 
-/** Opens a node's hint store. Reopening it on the same engine simulates a restart. */
+/** Opens a node named `self`. Reopening it on the same engine simulates a restart. */
 export async function openStore(
   engine: ControlledEngine = new ControlledEngine(),
   bytesMax = 1_000_000,
 ): Promise<Store> {
-  const env = systemEnv();
-  const shared = { engine, crc32, env };
-  const stored = await openIdentityStore(shared, {
-    clusterId: 'test',
-    nodeId: nodeId('self'),
-    partitionCount: 64,
-    path: 'memory',
-  });
-  const identity = {
-    replica: stored.replicaId,
-    epochFloor: stored.epochs.epochFloor,
-    nextEpoch: () => stored.epochs.nextEpoch(),
-    get epochsLeft() {
-      return stored.epochs.epochsLeft;
-    },
-    ensureEpochs: () => stored.epochs.ensureEpochs(),
-  };
-  const hints = await openHintStore(shared, { bytesMax });
-  const wallMicros = (): number => env.clock.wallMicros();
-  const writer = new HintedWriter(
-    {
-      hints,
-      identity,
-      clock: new HybridClock(wallMicros, 0),
-      env,
-      clusterTime: new ClusterTime(env.clock),
-      peers: partial({ storedMarkOf: () => 7 }),
-      layout: hintLayout({ isLeaving: () => store.isLeaving }),
-    },
-    { recordBytesMax: 64 * 1024, membersMax: 1_000 },
-  );
-  const store: Store = {
+  const { env, time } = withManualClock(systemEnv());
+  const node = await wiredNode({
     engine,
-    hints,
-    identity: stored,
-    isLeaving: false,
-    write: (name, value, context) =>
-      writer.write({ recordKey: keyOf(name), bucket }, [a, b], intentOf(value, context), always),
+    env: { ...env, rarePath: time.rarePath },
+    members: ['self', a, b, 'c'],
+    buckets: [bucket],
+    settings: { ...smallRecords, 'hints.bytes_max': bytesMax },
+  });
+  const [replayed, dropped]: [string[], string[]] = [[], []];
+  replace(node.metrics, {
+    hintsReplayed: (peer) => ({ add: (count) => void replayed.push(`${peer} ${count}`) }),
+    hintsDropped: (peer, why) => ({ add: () => void dropped.push(`${peer} ${why}`) }),
+  });
+  replace(node.peers, { storedMarkOf: () => 7 });
+  const write: Store['write'] = (name, value, context) => {
+    const intent = intentOf(value, context && { kind: 'context', context });
+    return node.hintedWrites.write({ recordKey: keyOf(name), bucket }, [a, b], intent, () => true);
   };
-  return store;
+  return { ...node, engine, hints: node.store.hints, time, replayed, dropped, write };
 }
 
-export function keyOf(name: string): Uint8Array {
-  return Buffer.from(`default\0${name}`);
+/** Adopts a map of a membership change. If the node is leaving, the change is in its last phase. */
+export function adoptChange(node: WiredNode, isLeaving = false): void {
+  const other = node.layout.map.change?.other ?? node.layout.map.present;
+  const members = other.members.filter(({ id }) => !isLeaving || id !== node.self);
+  adoptMap(node, { present: { ...other, members }, change: { step: isLeaving ? 'cleanup' : 'copy', other } });
 }
 
-function intentOf(value: string, context: CausalContext | undefined): WriteIntent {
-  return {
-    kind: 'write',
-    value: Buffer.from(value),
-    causality: context === undefined ? { kind: 'blind', mode: 'overwrite' } : { kind: 'context', context },
-    expiry: { kind: 'never' },
-    requestId: undefined,
-  };
+/** Gives every key these replicas, or none if its bucket is deleted. The `remote` nodes are in another region. */
+export function placeKeys(
+  { layout }: WiredNode,
+  replicas: readonly NodeId[] | undefined,
+  remote?: readonly string[],
+): void {
+  replace(layout, { ownersOfKey: () => replicas && { replicas, groups: [], learners: [] } });
+  if (remote)
+    replace(layout, { region: 'here', regionOf: (node) => (remote.includes(node) ? 'there' : 'here') });
 }
 
-export function written(outcome: HintedWrite): Extract<HintedWrite, { kind: 'written' }> {
-  if (outcome.kind !== 'written') throw new Error(`expected a version, got ${outcome.kind}`);
-  return outcome;
+/** Returns the logged warnings, as `peer count` or `peer`. */
+export function warningsOf({ logged }: WiredNode): readonly string[] {
+  return logged.flatMap(({ level, peer, count = '' }) => (level === 'warn' ? `${peer} ${count}`.trim() : []));
 }
 
 export function valuesOf(record: VersionedRecord | undefined): readonly string[] {
@@ -116,7 +84,7 @@ export function valuesOf(record: VersionedRecord | undefined): readonly string[]
 }
 
 export function keep(
-  store: Store,
+  { store }: WiredNode,
   name: string,
   record: VersionedRecord,
   how: { readonly counted?: boolean; readonly target?: NodeId } = {},

@@ -78,7 +78,6 @@ export class MemoryCoordination implements Coordination {
         return this.#clock;
       },
       peers: 'quorum',
-      hasTouches: true,
       membersMax: 20,
     });
     if (decision.kind === 'rejected') {

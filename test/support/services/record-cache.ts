@@ -17,10 +17,13 @@ export function recordCacheOf(
 /** Returns a record with one version, whose dot has this counter. */
 export function encodedRecordOf(
   counter: number,
-  { valueBytes = 1, expiresAt }: { readonly valueBytes?: number; readonly expiresAt?: number } = {},
+  {
+    valueBytes = 1,
+    value = new Uint8Array(valueBytes),
+    expiresAt,
+  }: { readonly valueBytes?: number; readonly value?: Uint8Array; readonly expiresAt?: number } = {},
 ): Uint8Array {
   const dot = { replica: replicaId(7), epoch: 1, counter };
-  const value = new Uint8Array(valueBytes);
   const version = { dot, clock: [], value, writtenAt: 1, expiresAt, requestId: undefined };
   return encodeRecord({ clock: [dot], versions: [version] }, crc32);
 }

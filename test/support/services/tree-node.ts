@@ -1,29 +1,20 @@
 /** A node's records and Merkle trees on any engine, with a full disk scan to check the trees against. */
 
-import { crc32 } from 'node:zlib';
-import type { VersionedRecord } from '../../../src/core/causality/record.ts';
-import { encodeRecord } from '../../../src/core/causality/record-codec.ts';
 import type { DeletedBucket } from '../../../src/core/cluster-map/cluster-map.ts';
-import { type NodeId, nodeId, type PartitionId, replicaId } from '../../../src/core/identity.ts';
+import { type NodeId, nodeId, type PartitionId } from '../../../src/core/identity.ts';
 import type { Layout } from '../../../src/core/layout/layout.ts';
 import { type OwnerClass, stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
 import { Placement } from '../../../src/core/layout/placement.ts';
 import { recordKeyOf, splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import { partitionOf } from '../../../src/core/layout/token.ts';
 import { corruptDigest, elementHash, leafOf, leavesPerPartition } from '../../../src/core/merkle-tree.ts';
-import { unthrottled } from '../../../src/core/rate-limit/throttle.ts';
 import type { Env } from '../../../src/env/env.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';
-import { ReplicaTrees } from '../../../src/repair/anti-entropy/replica-trees.ts';
-import { PendingRecords } from '../../../src/replica/pending-records.ts';
-import type { RecordCache, RecordPlace } from '../../../src/replica/record-cache.ts';
+import type { RecordPlace } from '../../../src/replica/record-cache.ts';
 import type { StorageEngine } from '../../../src/storage/engine.ts';
-import { GroupCommit } from '../../../src/storage/engines/group-commit.ts';
-import { RecordStore } from '../../../src/storage/stores/record-store.ts';
-import { TreeStore } from '../../../src/storage/stores/tree-store.ts';
-import { partial } from '../fakes/partial.ts';
-import { recordCacheOf } from './record-cache.ts';
+import { encodedRecordOf } from './record-cache.ts';
+import { errorsOf, replace, type WiredNode, wiredNode } from './wired-node.ts';
 
 const hash64 = await loadHash64();
 
@@ -70,114 +61,99 @@ export interface TreeNodeOptions {
 
 export class TreeNode {
   readonly engine: StorageEngine;
-  readonly trees: ReplicaTrees;
-  readonly records: RecordStore;
-  readonly pending: PendingRecords;
-  readonly store: TreeStore;
-  readonly commit: GroupCommit;
-  /** Errors from background work. */
-  readonly errors: unknown[] = [];
-  /** Partitions whose trees were corrected. */
-  readonly repaired: PartitionId[] = [];
-  readonly #timers = new Set<{ readonly intervalMs: number; readonly task: () => void }>();
+  readonly trees: WiredNode['trees'];
+  readonly store: WiredNode['store'];
+  readonly records: WiredNode['store']['records'];
+  readonly pending: WiredNode['replica']['pending'];
+  readonly #node: WiredNode;
+  readonly #timers: ReadonlyMap<() => void, number>;
   readonly #layout: TreeLayout;
-  readonly #cache: RecordCache;
   #version = 0;
 
-  constructor(engine: StorageEngine, options: TreeNodeOptions = {}) {
-    const { layout = settledLayout() } = options;
-    this.#layout = layout;
-    const real = systemEnv();
-    const env: Env = {
-      ...real,
-      random: { ...real.random, fraction: () => 0 },
-      timers: {
-        ...real.timers,
-        every: (intervalMs, task) => {
-          const timer = { intervalMs, task };
-          this.#timers.add(timer);
-          return { cancel: () => this.#timers.delete(timer) };
-        },
-      },
-    };
+  private constructor(
+    node: WiredNode,
+    engine: StorageEngine,
+    layout: TreeLayout,
+    timers: ReadonlyMap<() => void, number>,
+  ) {
     this.engine = engine;
-    this.commit = new GroupCommit({ engine, env });
-    const shared = { engine, crc32, env, commit: this.commit };
-    this.records = new RecordStore(shared);
-    this.store = new TreeStore(shared);
-    this.trees = new ReplicaTrees(
-      {
-        env,
-        self,
-        hash64,
-        keyHash64: hash64,
-        layout: partial({
-          hash64,
+    this.trees = node.trees;
+    this.store = node.store;
+    this.records = node.store.records;
+    this.pending = node.replica.pending;
+    this.#node = node;
+    this.#timers = timers;
+    this.#layout = layout;
+  }
+
+  /** Loads the saved trees, but doesn't start building the missing ones. */
+  static async load(
+    engine: StorageEngine,
+    { layout = settledLayout(), isAged }: TreeNodeOptions = {},
+  ): Promise<TreeNode> {
+    const real = systemEnv();
+    const timers = new Map<() => void, number>();
+    const every: Env['timers']['every'] = (intervalMs, task) => {
+      timers.set(task, intervalMs);
+      return { cancel: () => timers.delete(task) };
+    };
+    const node = await wiredNode({
+      engine,
+      members: [self, ...peers],
+      partitions,
+      env: { ...real, random: { ...real.random, fraction: () => 0 }, timers: { ...real.timers, every } },
+      // A cluster map can't give a node an arbitrary set of partitions.
+      prepare: (foundation) =>
+        replace(foundation.layout, {
           classes: layout.buckets,
-          map: { deleted: layout.deleted },
-          heldPartitions: (replication, node) => layout.heldPartitions(replication, node),
+          map: { ...foundation.layout.map, deleted: layout.deleted },
+          heldPartitions: (replication, id) => layout.heldPartitions(replication, id),
           placementFor: (replication) => ({
-            ownedPartitions: (node) => layout.ownedPartitions(replication, node),
+            ownedPartitions: (id) => layout.ownedPartitions(replication, id),
           }),
         }),
-        records: this.records,
-        store: this.store,
-        changesIn: (partition) => this.pending.changesIn(partition),
-        throttle: unthrottled,
-        isAged: options.isAged ?? (() => false),
-        onRepaired: (partition) => this.repaired.push(partition),
-        onError: (error) => this.errors.push(error),
-      },
-      { partitions, rebuildEveryMs: 8_000_000, storeEveryMs: 10_000 },
-    );
-    this.#cache = recordCacheOf(2 ** 20, { partitionOf: (key) => partitionOf(hash64(key), partitions) });
-    const cache = this.#cache;
-    this.pending = new PendingRecords(this.records, this.trees, cache);
-    this.records.onCorrupt((recordKey) => {
-      cache.evict(recordKey);
-      this.trees.foundCorrupt(recordKey);
     });
+    if (isAged) replace(node.tombstones, { isAged });
+    return new TreeNode(node, engine, layout, timers);
   }
 
   static async open(engine: StorageEngine, options: TreeNodeOptions = {}): Promise<TreeNode> {
-    const node = new TreeNode(engine, options);
-    await node.trees.open();
+    const node = await TreeNode.load(engine, options);
     node.trees.start();
     return node;
   }
 
+  /** Errors from background work. */
+  get errors(): readonly unknown[] {
+    return errorsOf(this.#node);
+  }
+
+  /** Partitions whose trees were corrected. */
+  get repaired(): readonly unknown[] {
+    return this.#node.logged.flatMap(({ partition }) => partition ?? []);
+  }
+
   /** Fires the timer that persists idle partitions, or the one that rebuilds the next partition. */
   fire(which: 'store' | 'rebuild'): void {
-    for (const { intervalMs, task } of this.#timers) {
+    for (const [task, intervalMs] of this.#timers)
       if ((intervalMs === 10_000) === (which === 'store')) task();
-    }
   }
 
   put(place: RecordPlace, value: string, options: { readonly sync: boolean }): Promise<void> {
-    this.#version++;
-    const dot = { replica: replicaId(7), epoch: 1, counter: this.#version };
-    const record: VersionedRecord = {
-      clock: [dot],
-      versions: [
-        {
-          dot,
-          clock: [],
-          value: new TextEncoder().encode(value),
-          writtenAt: 1,
-          expiresAt: undefined,
-          requestId: undefined,
-        },
-      ],
-    };
     const current = this.pending.current(place.partition, place.recordKey);
-    return this.pending.write(place, current, encodeRecord(record, crc32), options);
+    return this.pending.write(
+      place,
+      current,
+      encodedRecordOf(++this.#version, { value: Buffer.from(value) }),
+      options,
+    );
   }
 
   /** Drops a partition's records for this replication factor, as a node does after transferring them. */
   async empty(partition: PartitionId, replication: number): Promise<void> {
     const names = [...this.#layout.buckets].filter(([, ownerClass]) => ownerClass === replication);
     await this.trees.emptied(partition, [replication], () =>
-      this.#cache.whileRemoving(partition, async () => {
+      this.#node.recordCache.whileRemoving(partition, async () => {
         for (const [name] of names) await this.records.clear(partition, name);
       }),
     );
