@@ -30,12 +30,6 @@ export const releases: readonly Release[] = Object.keys(releaseCommits) as Relea
 /** The releases that can't open a RocksDB directory. */
 export const levelDbReleases: readonly Release[] = releases.slice(0, releases.indexOf('0.4.0'));
 
-/** The releases that can run a machine with shards. */
-export const releasesWithShards: readonly Release[] = releases.slice(releases.indexOf('0.5.0'));
-
-/** The commits of all earlier releases, oldest first. */
-export const untaggedReleases: readonly string[] = Object.values(releaseCommits);
-
 /** Resolves a name to a commit hash. Checkouts are cached by name, and the meaning of a name such as `HEAD~1` changes. */
 export async function hashOf(name: string): Promise<string> {
   const { exitCode, output } = await runCommand('git', [

@@ -197,9 +197,6 @@ test('an import fails over to other nodes when one stops', async () => {
       }),
     ).flat();
     const [stopping, other] = cluster.nodes as [LocalNode, LocalNode];
-    // The first counter enables a new storage format, which requires all members to be up.
-    const changes: Change[] = [{ path: [], change: { $case: 'count', value: '1' } }];
-    await other.clients.keyValue.update({ key: { key: Buffer.from('first') }, changes });
     const endpoints = cluster.nodes.map(({ address }) => address).join(',');
     const importing = runCommandLine(endpoints, ['import', '--incomplete', '--json', '--timeout', '30s'], {
       input: many.join('\n'),
