@@ -6,11 +6,12 @@
 
 import { rmSync } from 'node:fs';
 import { expect, test } from 'vitest';
+import { ClusterChange_State } from '../../src/gen/kindred/v1/cluster.ts';
 import { openEngine } from '../../src/storage/engines/open-engine.ts';
 import { SERVER_EXIT } from '../../src/toolkit/exit-code.ts';
 import { root } from '../../tools/command.ts';
 import { checkoutOfRelease, previousCommit, previousRelease, releaseCommits } from '../../tools/releases.ts';
-import { quickFlags, RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
+import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import { retryingClient } from '../support/grpc/retrying-client.ts';
 import { replaceProgram } from '../survival/upgrade.ts';
 
@@ -84,26 +85,48 @@ test('a cluster whose nodes are all stopped upgrades directly, and needs the set
   await expectData(cluster);
 });
 
-test('an empty node neither joins nor replaces a member until the others run the previous release', async () => {
+const emptyAdvice = `Upgrade every member to ${previousRelease} first`;
+
+test('a member whose disk was replaced starts only after the others run the previous release', async () => {
   await using cluster = await startOldCluster();
-  const [first, , emptied] = cluster.nodes as [RealNode, RealNode, RealNode];
-  const advice = `Upgrade every member to ${previousRelease} first`;
-  const joining = await cluster.join(first);
-  await expectRefusal(joining, advice);
+  const emptied = cluster.node(2);
   await emptied.kill('SIGKILL');
   rmSync(emptied.data, { recursive: true });
   emptied.runsFrom(root);
   emptied.start();
-  await expectRefusal(emptied, advice);
-  await expectData({ nodes: cluster.nodes.slice(0, 2) });
+  await expectRefusal(emptied, emptyAdvice);
+  await expectData({ nodes: cluster.others(emptied) });
 
-  const previous = await checkoutOfRelease(previousCommit);
-  emptied.runsFrom(previous);
+  for (const node of cluster.others(emptied)) {
+    await node.kill('SIGTERM');
+    node.runsFrom(await checkoutOfRelease(previousCommit));
+    node.start();
+  }
   emptied.start();
   await cluster.ready();
-  await rollAll(cluster, previous, [0, 1]);
-  await rollAll(cluster, root, [2]);
-  await expectData({ nodes: [emptied] });
+  await expectData(cluster);
+});
+
+test('a new node is added only after the members run the previous release', async () => {
+  await using cluster = await startOldCluster();
+  const first = cluster.node(0);
+  const joining = await cluster.join(first);
+  await until(async () => {
+    const { plan } = await first.admin.planChange({ add: [joining.id] });
+    return (await first.admin.applyChange({ planId: `${plan?.id}` })).mapNumber > 0;
+  }, 120_000);
+  await expectRefusal(joining, emptyAdvice);
+
+  for (const node of cluster.others(joining)) {
+    await node.kill('SIGTERM');
+    node.runsFrom(await checkoutOfRelease(previousCommit));
+    node.start();
+    await node.ready();
+  }
   joining.start();
-  await joining.logged('is waiting to be added');
+  await until(
+    async () => (await first.clusterStatus()).change?.state === ClusterChange_State.STATE_DONE,
+    120_000,
+  );
+  await expectData(cluster);
 });

@@ -63,6 +63,7 @@ async function upgradeFrom(founder: Release, options: CampaignOptions): Promise<
   if (!isNew) await replaceAll(cluster, previous, nodes, options);
   await using load = new ChaosLoad(cluster.nodes, {
     random: new SeededRandom(options.seed),
+    pauseMs,
     linearizable: isNew,
     membersChange: true,
   });
