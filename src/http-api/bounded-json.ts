@@ -2,15 +2,13 @@
 
 import { isUtf8 } from 'node:buffer';
 import { grouped } from '../core/failure.ts';
+import { depthChange, nextPunctuator } from '../core/json-scanner.ts';
 import { Rejection } from './problem.ts';
 
 const jsonDepthMax = 100;
 const jsonValuesMax = 200_000;
 /** Wide objects are the slowest to parse and walk. The widest valid one is 64 KiB of metadata, which has fewer distinct names. */
 const objectMembersMax = 30_000;
-
-const [quote, backslash, comma, colon, openArray, closeArray, openObject, closeObject] =
-  Buffer.from('"\\,:[]{}');
 
 /** Returns the text of a JSON body whose size and depth are safe to parse. Throws Rejection. */
 export function boundedJsonText(body: Buffer): string {
@@ -19,13 +17,11 @@ export function boundedJsonText(body: Buffer): string {
   const outerMembers: number[] = [];
   let members = 0;
   let values = 0;
-  for (let at = 0; at < text.length; at++) {
-    const code = text.charCodeAt(at);
-    if (code === quote) at = endOfString(text, at);
-    else if (code === comma) values++;
-    else if (code === colon) members++;
-    else if (code === closeArray || code === closeObject) members = outerMembers.pop() ?? 0;
-    else if (code === openArray || code === openObject) {
+  for (let at = nextPunctuator(text, 0); at >= 0; at = nextPunctuator(text, at + 1)) {
+    if (text[at] === ',') values++;
+    else if (text[at] === ':') members++;
+    else if (depthChange(text.charCodeAt(at)) < 0) members = outerMembers.pop() ?? 0;
+    else {
       values++;
       if (outerMembers.push(members) > jsonDepthMax)
         throw new Rejection(400, `the JSON body is nested more than ${jsonDepthMax} levels deep`, 'body');
@@ -39,14 +35,4 @@ export function boundedJsonText(body: Buffer): string {
 
 function tooMany(limit: string): Rejection {
   return new Rejection(413, `the JSON body has more than ${limit}. Split it into several requests`, 'body');
-}
-
-/** Returns the position of the quotation mark that closes the string at `start`. */
-export function endOfString(text: string, start: number): number {
-  for (let at = text.indexOf('"', start + 1); at >= 0; at = text.indexOf('"', at + 1)) {
-    let escapes = 0;
-    while (text.charCodeAt(at - escapes - 1) === backslash) escapes++;
-    if (escapes % 2 === 0) return at;
-  }
-  return text.length;
 }

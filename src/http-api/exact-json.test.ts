@@ -12,6 +12,6 @@ test.for([
 });
 
 test('a duplicate member is found however it is escaped', () => {
-  const json = Buffer.from('{"é": "\\\\", "b": {"é": 1}, "\\u00e9" : 2}');
-  expect([...duplicatesIn(json)]).toEqual([{ name: 'é', earlier: '"\\\\"', later: '2' }]);
+  const json = Buffer.from('{"é": "\\\\", "b": [{"é": 1}, {"é": 1}], "\\u00e9" : 2}');
+  expect(duplicatesIn(json)).toEqual([{ name: 'é', earlier: '"\\\\"', later: '2' }]);
 });

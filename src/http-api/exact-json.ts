@@ -1,6 +1,6 @@
 /** Covers the two ways in which `JSON.parse` silently changes a request: it rounds large integers, and it drops duplicate members. */
 
-import { endOfString } from './bounded-json.ts';
+import { walkJson } from '../core/json-scanner.ts';
 import { quoted } from './keys/url-bytes.ts';
 
 /** A member whose name occurred earlier in the same object, with the source text of both values. */
@@ -9,14 +9,6 @@ export interface Duplicate {
   readonly earlier: string;
   readonly later: string;
 }
-
-interface OpenObject {
-  /** The start and end of each member's value. */
-  readonly values: Map<string, readonly [number, number]>;
-  member?: { readonly name: string; readonly start: number };
-}
-
-const [quote, comma, colon, openArray, closeArray, openObject, closeObject] = Buffer.from('",:[]{}');
 
 /** Only a number with 16 digits or an exponent can be rounded. Integers below 9e15, such as timestamps, skip the slow reviver too. */
 const longNumber = /[:,[]\s*-?(?![1-8]\d{15}[^\d.e])(?:[\d.]{16}|[\d.]+e)/i;
@@ -40,34 +32,19 @@ function exactInteger(_name: string, value: unknown, context?: { readonly source
 }
 
 /** Finds the duplicate members of valid JSON, however their names are escaped. */
-export function* duplicatesIn(source: Buffer): Generator<Duplicate, undefined> {
-  const json = source.toString();
-  const open: (OpenObject | undefined)[] = [];
-  const textOf = (start: number, end: number): string => json.slice(start, end).trim();
-  let stringStart = 0;
-  for (let at = 0; at < json.length; at++) {
-    const code = json.charCodeAt(at);
-    if (code === quote) {
-      stringStart = at;
-      at = endOfString(json, at);
-    } else if (code === openObject) open.push({ values: new Map() });
-    else if (code === openArray) open.push(undefined);
-    else if (code === closeArray) open.pop();
-    else if (code === colon)
-      (open.at(-1) as OpenObject).member = { name: unquoted(textOf(stringStart, at)), start: at + 1 };
-    else if (code === comma || code === closeObject) {
-      const object = code === comma ? open.at(-1) : open.pop();
-      if (object?.member === undefined) continue;
-      const { name, start } = object.member;
-      const earlier = object.values.get(name);
-      if (earlier !== undefined) yield { name, earlier: textOf(...earlier), later: textOf(start, at) };
-      object.values.set(name, [start, at]);
-    }
-  }
-}
-
-function unquoted(string: string): string {
-  return string.includes('\\') ? JSON.parse(string) : string.slice(1, -1);
+export function duplicatesIn(source: Buffer): Duplicate[] {
+  const duplicates: Duplicate[] = [];
+  /** The members so far of the open object at each depth. */
+  const open: (Map<string, string> | undefined)[] = [];
+  walkJson(source.toString(), Number.POSITIVE_INFINITY, (later, name, depth) => {
+    open[depth + 1] = undefined;
+    if (name === undefined) return;
+    open[depth] ??= new Map();
+    const earlier = open[depth].get(name);
+    if (earlier !== undefined) duplicates.push({ name, earlier, later });
+    open[depth].set(name, later);
+  });
+  return duplicates;
 }
 
 export function duplicateProblem({ name }: Duplicate): string {

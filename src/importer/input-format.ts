@@ -1,5 +1,6 @@
 /** Detects the format of an input from its first characters, and starts the reader for that format. */
 
+import { valueEnd } from '../core/json-scanner.ts';
 import { shellWord } from '../core/shell-words.ts';
 import { UsageError } from '../toolkit/output/terminal.ts';
 import { consulRows, isConsulEntry } from './consul-entry.ts';
@@ -7,7 +8,7 @@ import type { CsvOptions } from './csv-rows.ts';
 import { dynamodbRow } from './dynamodb-item.ts';
 import type { Input } from './input-text.ts';
 import { JsonRow, jsonDocuments, jsonLines, jsonRow, type RowMaker } from './json-rows.ts';
-import { type JsonReader, membersOf, valueEnd } from './json-text.ts';
+import { type JsonReader, membersOf } from './json-text.ts';
 import { findName, type Note, namesText, type Row, type RowBatches } from './row.ts';
 
 export const FORMATS = ['csv', 'tsv', 'json', 'jsonl', 'etcd', 'consul', 'dynamodb'] as const;

@@ -1,45 +1,15 @@
 /**
- * Finds where JSON values start and end, so that a document of any size can be processed one value at a time. JSON.parse validates
- * each value, but the import always stores the source text, because parsing and serializing would round large numbers.
+ * Reads a JSON document of any size, one value at a time. JSON.parse validates each value, but the import always stores the source
+ * text, because parsing and serializing would round large numbers.
  */
 
+import { countLineBreaks } from '../config/text-encoding.ts';
+import { stringOf, valueEnd, walkJson } from '../core/json-scanner.ts';
 import { UsageError } from '../toolkit/output/terminal.ts';
-import { countLineBreaks, type Input } from './input-text.ts';
+import type { Input } from './input-text.ts';
 import { type Field, rowLengthMax } from './row.ts';
 
-const structural = /["[\]{}]/g;
-const literalEnd = /[\s,\]}]/g;
 const nonSpace = /[^ \t\r\n]/g;
-
-function search(pattern: RegExp, text: string, from: number): number {
-  pattern.lastIndex = from;
-  return pattern.test(text) ? pattern.lastIndex - 1 : -1;
-}
-
-function stringEnd(text: string, start: number): number {
-  for (let at = text.indexOf('"', start + 1); at >= 0; at = text.indexOf('"', at + 1)) {
-    let backslashes = 0;
-    while (text[at - 1 - backslashes] === '\\') backslashes++;
-    if (backslashes % 2 === 0) return at + 1;
-  }
-  return -1;
-}
-
-/** Returns the index just past the end of the value at `start`, or -1 if the value is incomplete. */
-export function valueEnd(text: string, start: number): number {
-  const first = text[start];
-  if (first === '"') return stringEnd(text, start);
-  if (first !== '{' && first !== '[') return search(literalEnd, text, start + 1);
-  let depth = 0;
-  for (let at = start; at >= 0; at = search(structural, text, at)) {
-    const character = text[at];
-    at = character === '"' ? stringEnd(text, at) : at + 1;
-    if (at < 0) break;
-    if (character === '{' || character === '[') depth++;
-    else if (character !== '"' && --depth === 0) return at;
-  }
-  return -1;
-}
 
 /** Validates a value and removes the whitespace between its tokens. Throws SyntaxError. */
 export function compact(text: string): string {
@@ -53,22 +23,12 @@ export function compact(text: string): string {
  */
 export function membersOf(json: string, ambiguous?: Set<string>): Map<string, string> {
   const members = new Map<string, string>();
-  const isObject = json[0] === '{';
-  if (!isObject && json[0] !== '[') return members;
-  for (let at = 1; at < json.length - 1; ) {
-    const start = isObject ? stringEnd(json, at) + 1 : at;
-    const end = valueEnd(json, start);
-    const name = isObject ? stringOf(json.slice(at, start - 1)) : String(members.size + 1);
-    const value = json.slice(start, end);
+  if (json[0] !== '{' && json[0] !== '[') return members;
+  walkJson(json, 1, (value, name = String(members.size + 1)) => {
     if ((members.get(name) ?? value) !== value) ambiguous?.add(name);
     members.set(name, value);
-    at = end + 1;
-  }
+  });
   return members;
-}
-
-function stringOf(json: string): string {
-  return json.includes('\\') ? (JSON.parse(json) as string) : json.slice(1, -1);
 }
 
 export function fieldOf(json: string): Field {
@@ -97,10 +57,10 @@ export class JsonReader {
   /** Skips whitespace, and returns the next character without consuming it. Returns '' at the end. */
   async peek(): Promise<string> {
     for (;;) {
-      const at = search(nonSpace, this.#text, this.#at);
-      if (at >= 0) {
-        this.#consume(at);
-        return this.#text[at] as string;
+      nonSpace.lastIndex = this.#at;
+      if (nonSpace.test(this.#text)) {
+        this.#consume(nonSpace.lastIndex - 1);
+        return this.#text[this.#at] as string;
       }
       if (!(await this.#readMore())) return '';
     }

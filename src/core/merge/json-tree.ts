@@ -1,5 +1,7 @@
 /** Parses JSON into a tree that keeps the text of every number, because `JSON.parse` rounds integers above 2^53. */
 
+import { walkJson } from '../json-scanner.ts';
+
 export type Json =
   | { readonly kind: 'scalar'; readonly text: string }
   | { readonly kind: 'array'; readonly items: readonly Json[] }
@@ -11,7 +13,6 @@ export type ParsedJson =
   | { readonly kind: 'invalid' | 'unsupported'; readonly problem: string };
 
 const depthMax = 64;
-const tokenPattern = /"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\]]|[^\s,:{}[\]]+/g;
 
 export function parseJson(text: string): ParsedJson {
   try {
@@ -19,27 +20,26 @@ export function parseJson(text: string): ParsedJson {
   } catch (error) {
     return { kind: 'invalid', problem: (error as SyntaxError).message };
   }
-  // The text is known to be valid JSON, so the tokenizer can skip commas and colons.
-  const tokens = text.matchAll(tokenPattern);
-  const next = (): string => tokens.next().value?.[0] as string;
+  /** The values at each depth whose array or object hasn't ended yet. */
+  const pending: [string, Json][][] = [];
   let problem: string | undefined;
-  function read(first: string, depth: number): Json {
-    if (depth > depthMax) problem = `it is nested more than ${depthMax} levels deep`;
-    if (first === '[') {
-      const items: Json[] = [];
-      for (let token = next(); token !== ']' && !problem; token = next()) items.push(read(token, depth + 1));
-      return { kind: 'array', items };
-    }
-    if (first !== '{') return { kind: 'scalar', text: first };
+  function build(source: string, depth: number): Json {
+    if (depth > depthMax) problem ??= `it is nested more than ${depthMax} levels deep`;
+    if (source[0] !== '[' && source[0] !== '{') return { kind: 'scalar', text: source };
+    const entries = pending[depth + 1]?.splice(0) ?? [];
+    if (source[0] === '[') return { kind: 'array', items: entries.map(([, item]) => item) };
     const fields = new Map<string, Json>();
-    for (let token = next(); token !== '}' && !problem; token = next()) {
-      const name = JSON.parse(token) as string;
-      if (fields.has(name)) problem = `the field ${token} appears twice`;
-      fields.set(name, read(next(), depth + 1));
+    for (const [name, field] of entries) {
+      if (fields.has(name)) problem ??= `the field ${JSON.stringify(name)} appears twice`;
+      fields.set(name, field);
     }
     return { kind: 'object', fields };
   }
-  const json = read(next(), 0);
+  walkJson(text, depthMax + 1, (source, name, depth) => {
+    pending[depth] ??= [];
+    pending[depth].push([name ?? '', build(source, depth)]);
+  });
+  const json = build(text.trim(), 0);
   return problem === undefined ? { kind: 'parsed', json } : { kind: 'unsupported', problem };
 }
 
