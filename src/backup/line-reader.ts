@@ -1,17 +1,24 @@
-/** Reads lines from files and pipes. Supports compressed input, and both UTF-8 and UTF-16 (which PowerShell writes). */
+/** Reads text and lines from files and pipes, which may be compressed. */
 
 import { createReadStream } from 'node:fs';
 import { Readable } from 'node:stream';
 import { createGunzip } from 'node:zlib';
-import { encodingOf } from '../config/text-encoding.ts';
+import { InvalidText, strictDecoder } from '../config/text-encoding.ts';
 import { UsageError } from '../toolkit/output/terminal.ts';
 
+export interface TextOptions {
+  /** It applies unless the input starts with a byte order mark. The default is UTF-8. */
+  readonly encoding?: string | undefined;
+  /** What to do about invalid bytes. */
+  readonly advice: string;
+  /** Gets the first bytes after decompression, and throws if it rejects them. */
+  readonly checkStart?: (start: Buffer) => void;
+}
+
 /** The maximum line length. It is enough for the largest possible record (256 MiB), even after base64 encoding. */
-const lineBytesMax = 384 * 1024 * 1024;
-const lineFeed = 10;
-const carriageReturn = 13;
-/** The number of bytes needed to detect the encoding. */
-const encodingBytes = 3;
+const lineLengthMax = 384 * 1024 * 1024;
+/** The number of bytes that identify a file's format. */
+const signatureBytes = 8;
 const gzipMark = [0x1f, 0x8b];
 /** Each chunk is a round trip to the thread pool. With zlib's default of 16 KiB, those cost more than the decompression. */
 const gunzipChunkBytes = 256 * 1024;
@@ -21,12 +28,39 @@ export function fileLines(path: string): AsyncGenerator<string, void, undefined>
   return linesOf(createReadStream(path), path);
 }
 
-/** Yields nonempty lines without line endings or a byte order mark. Decompresses gzip. Throws UsageError on a read error. */
+/** Yields nonempty lines without their endings. Throws UsageError. */
 export async function* linesOf(input: Readable, name: string): AsyncGenerator<string, void, undefined> {
+  let rest = '';
+  for await (const text of textOf(input, name, {
+    advice: 'The file is corrupt, or was saved in another encoding',
+  })) {
+    // CR also ends a line. CRLF therefore produces an empty line, which is dropped like any other empty line.
+    const lines = text.replaceAll('\r', '\n').split('\n');
+    lines[0] = rest + lines[0];
+    rest = lines.pop() as string;
+    for (const line of lines) if (line !== '') yield line;
+    if (rest.length > lineLengthMax)
+      throw new UsageError('the input is not an export: a line is longer than any valid record');
+  }
+  if (rest !== '') yield rest;
+}
+
+/** Yields the text of the input in chunks, and decompresses gzip. Throws UsageError. */
+export async function* textOf(
+  input: Readable,
+  name: string,
+  { encoding, advice, checkStart }: TextOptions,
+): AsyncGenerator<string, void, undefined> {
   try {
-    yield* readLines(input);
+    const { start, chunks } = await decompressed(input);
+    checkStart?.(start);
+    const decode = strictDecoder(start, encoding);
+    for await (const chunk of chunks) yield decode(chunk, false);
+    yield decode(Buffer.alloc(0), true);
   } catch (error) {
-    rethrowUnreadable(error, name);
+    input.destroy();
+    if (!(error instanceof InvalidText)) rethrowUnreadable(error, name);
+    throw new UsageError(`${name}, line ${error.line}: ${error.message}. ${advice}`, { cause: error });
   }
 }
 
@@ -37,82 +71,35 @@ export function rethrowUnreadable(error: unknown, name: string): never {
   throw new UsageError(`${name} cannot be read: ${message}`, { cause: error });
 }
 
-/** Transcodes to UTF-8, because lines are split at the byte level. */
-async function* inUtf8(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void, undefined> {
-  let decoder: InstanceType<typeof TextDecoder> | undefined;
-  let start: Buffer | undefined = Buffer.alloc(0);
-  for await (const chunk of chunks) {
-    let bytes = chunk;
-    if (start !== undefined) {
-      start = Buffer.concat([start, chunk]);
-      if (start.length < encodingBytes) continue;
-      const encoding = encodingOf(start);
-      if (encoding !== 'utf-8') decoder = new TextDecoder(encoding);
-      bytes = start;
-      start = undefined;
-    }
-    yield decoder === undefined ? bytes : Buffer.from(decoder.decode(bytes, { stream: true }));
-  }
-  if (start !== undefined) yield start;
+interface PeekedBytes {
+  /** At least `signatureBytes`, unless the input is shorter. */
+  readonly start: Buffer;
+  /** All bytes, including `start`. */
+  readonly chunks: AsyncIterable<Buffer>;
 }
 
-async function* readLines(input: Readable): AsyncGenerator<string, void, undefined> {
-  let rest: Buffer[] = [];
-  let restBytes = 0;
-  let isFirst = true;
-  const text = (line: Buffer): string => {
-    const decoded = line.toString('utf8');
-    if (!isFirst) return decoded;
-    isFirst = false;
-    return decoded.replace(/^\uFEFF/, '');
-  };
-  for await (const chunk of inUtf8(await decompressed(input))) {
-    // CR also ends a line. CRLF therefore produces an empty line, which is dropped like any other empty line.
-    for (let at = chunk.indexOf(carriageReturn); at >= 0; at = chunk.indexOf(carriageReturn, at))
-      chunk[at] = lineFeed;
-    let from = 0;
-    for (;;) {
-      const end = chunk.indexOf(lineFeed, from);
-      if (end < 0) break;
-      const last = chunk.subarray(from, end);
-      const line = text(rest.length === 0 ? last : Buffer.concat([...rest, last]));
-      if (line !== '') yield line;
-      rest = [];
-      restBytes = 0;
-      from = end + 1;
-    }
-    if (from < chunk.length) rest.push(chunk.subarray(from));
-    restBytes += chunk.length - from;
-    if (restBytes > lineBytesMax)
-      throw new UsageError('the input is not an export: a line is longer than any valid record');
-  }
-  const last = text(Buffer.concat(rest));
-  if (last !== '') yield last;
+async function decompressed(input: Readable): Promise<PeekedBytes> {
+  const stored = await peek(input);
+  if (!gzipMark.every((byte, at) => stored.start[at] === byte)) return stored;
+  const gunzip = createGunzip({ chunkSize: gunzipChunkBytes });
+  const source = Readable.from(stored.chunks);
+  source.once('error', (error) => gunzip.destroy(error));
+  return await peek(source.pipe(gunzip));
 }
 
-/** Returns the input's bytes, decompressed if it is a gzip file. */
-export async function decompressed(input: Readable): Promise<AsyncIterable<Buffer>> {
-  const chunks = input[Symbol.asyncIterator]() as AsyncIterator<Buffer | string>;
+async function peek(input: Readable): Promise<PeekedBytes> {
+  const rest = input[Symbol.asyncIterator]();
   let start = Buffer.alloc(0);
-  while (start.length < gzipMark.length) {
-    const { done, value } = await chunks.next();
+  while (start.length < signatureBytes) {
+    const { done, value } = await rest.next();
     if (done === true) break;
     start = Buffer.concat([start, bytesOf(value)]);
   }
-  async function* all(): AsyncGenerator<Buffer, void, undefined> {
-    if (start.length > 0) yield start;
-    for (;;) {
-      const { done, value } = await chunks.next();
-      if (done === true) return;
-      yield bytesOf(value);
-    }
+  async function* chunks(): AsyncGenerator<Buffer, void, undefined> {
+    yield start;
+    for await (const chunk of rest) yield bytesOf(chunk);
   }
-  const isCompressed = gzipMark.every((byte, at) => start[at] === byte);
-  if (!isCompressed) return all();
-  const gunzip = createGunzip({ chunkSize: gunzipChunkBytes });
-  const source = Readable.from(all());
-  source.once('error', (error) => gunzip.destroy(error));
-  return source.pipe(gunzip);
+  return { start, chunks: chunks() };
 }
 
 function bytesOf(chunk: Buffer | string): Buffer {

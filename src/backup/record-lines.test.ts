@@ -69,10 +69,16 @@ test('reads lines with any line ending, encoding, compression and chunking', asy
   const windows = Buffer.from(`\uFEFF${whole.join('\r\n')}`);
   const members = Buffer.concat([gzipSync(plain.subarray(0, 50)), gzipSync(plain.subarray(50))]);
   const powerShell = Buffer.from(`\uFEFF${whole.join('\r\n')}`, 'utf16le');
-  const unmarked = Buffer.from(whole.join('\n'), 'utf16le').swap16();
+  const bigEndian = Buffer.from(`\uFEFF${whole.join('\n')}`, 'utf16le').swap16();
   const classicMac = Buffer.from(whole.join('\r'));
-  for (const bytes of [plain, windows, classicMac, members, powerShell, unmarked])
+  for (const bytes of [plain, windows, classicMac, members, powerShell, bigEndian])
     for (const size of [1, 7, 1_000]) expect(await read(bytes, size)).toEqual(whole);
+  for (const size of [1, 1_000]) {
+    await expect(read(Buffer.from('first line\ncafé\n', 'latin1'), size)).rejects.toThrow(
+      'the pipe, line 2: the text is not valid UTF-8',
+    );
+    await expect(read(powerShell.subarray(2), size)).rejects.toThrow('UTF-16 without a byte order mark');
+  }
   expect(await read(Buffer.alloc(0), 1)).toEqual([]);
   await expect(read(members.subarray(0, -20), 100)).rejects.toThrow(
     'the pipe cannot be read: unexpected end',

@@ -18,8 +18,6 @@ test.each([
   ['UTF-8 with a byte-order mark', Buffer.from(`\ufeff${TEXT}`)],
   ['UTF-16, little endian', Buffer.from(`\ufeff${TEXT}`, 'utf16le')],
   ['UTF-16, big endian', utf16be(`\ufeff${TEXT}`)],
-  ['UTF-16 without a byte-order mark', Buffer.from(TEXT, 'utf16le')],
-  ['UTF-16, big endian, without a byte-order mark', utf16be(TEXT)],
   ['CRLF line endings', Buffer.from(TEXT.replaceAll('\n', '\r\n'))],
   ['CR line endings', Buffer.from(`# a comment\n${TEXT}`.replaceAll('\n', '\r'))],
 ])('reads %s', (_name, bytes) => {
@@ -33,6 +31,8 @@ test.each([
     Buffer.from(`\ufeff${TEXT}`, 'utf16le').subarray(0, 21),
     /not valid UTF-16LE/,
   ],
+  ['UTF-16 without a byte-order mark', Buffer.from(TEXT, 'utf16le'), /UTF-16 without a byte order mark/],
+  ['UTF-16BE without a byte-order mark', utf16be(TEXT), /UTF-16 without a byte order mark/],
   ['zeros at the end', Buffer.from(`${TEXT}\0\0\0`), /contains zero bytes/],
   ['only zeros', Buffer.alloc(4096), /contains zero bytes/],
   ['nothing', Buffer.alloc(0), /has no fields/],

@@ -1,10 +1,9 @@
 /** Decodes and parses the configuration file, and maps its fields to line numbers. */
 
-import { isUtf8 } from 'node:buffer';
 import { isMap, LineCounter, parseDocument, type YAMLParseError, type Node as YamlNode } from 'yaml';
 import { ConfigError } from './config-error.ts';
 import type { Path } from './problem.ts';
-import { encodingOf } from './text-encoding.ts';
+import { InvalidText, strictDecoder } from './text-encoding.ts';
 
 export interface ConfigFile {
   readonly name: string;
@@ -19,21 +18,14 @@ export interface FileFields {
   readonly warnings: readonly string[];
 }
 
-/**
- * Accepts UTF-8 and UTF-16, with or without a byte-order mark (YAML 1.2, section 5.2). Throws ConfigError for other encodings,
- * because a wrong guess would corrupt names and paths.
- */
+/** Accepts UTF-8, and UTF-16 with a byte order mark. Throws ConfigError otherwise, because a wrong guess would corrupt names and paths. */
 export function decodeConfigFile(name: string, bytes: Uint8Array): ConfigFile {
-  const encoding = encodingOf(bytes);
   let text: string;
   try {
-    text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
+    text = strictDecoder(bytes)(bytes, true);
   } catch (cause) {
-    const line = encoding === 'utf-8' ? `:${firstLineNotUtf8(bytes)}` : '';
-    throw new ConfigError(
-      [`${name}${line}: the text is not valid ${encoding.toUpperCase()}: save the file as UTF-8`],
-      { cause },
-    );
+    if (!(cause instanceof InvalidText)) throw cause;
+    throw new ConfigError([`${name}:${cause.line}: ${cause.message}: save the file as UTF-8`], { cause });
   }
   // A power failure can leave a file filled with zeros.
   if (text.includes('\0')) {
@@ -43,11 +35,6 @@ export function decodeConfigFile(name: string, bytes: Uint8Array): ConfigFile {
   }
   // The parser doesn't recognize CR-only line endings, and would read the whole file as one comment.
   return { name, text: text.replace(/\r(?!\n)/g, '\n') };
-}
-
-function firstLineNotUtf8(bytes: Uint8Array): number {
-  const lines = Buffer.from(bytes).toString('latin1').split('\n');
-  return lines.findIndex((line) => !isUtf8(Buffer.from(line, 'latin1'))) + 1;
 }
 
 /** Throws ConfigError if the file is empty or isn't valid YAML. */

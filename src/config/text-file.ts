@@ -1,10 +1,15 @@
-/** Reads small text files, such as certificates, keys and tokens, in UTF-8 or UTF-16. */
+/** Reads small text files, such as certificates, keys and tokens, in UTF-8, or in UTF-16 with a byte order mark. */
 
 import { closeSync, openSync, readSync } from 'node:fs';
-import { encodingOf } from './text-encoding.ts';
+import { InvalidText, strictDecoder } from './text-encoding.ts';
 
 /** A bundle of all public certificate authorities is about 250 KiB. */
 const bytesMax = 4 * 1024 * 1024;
+
+/** DER and PKCS #12 files begin with the tag of an ASN.1 sequence. */
+const sequenceTag = 0x30;
+const conversionAdvice =
+  'convert a DER file with "openssl x509 -inform der" or "openssl pkey -inform der", or a PKCS #12 file with "openssl pkcs12 -nodes"';
 
 /** Reads a file or pipe. Stops reading as soon as the size limit is exceeded. Any error includes the file name. */
 export function readTextFile(path: string): string {
@@ -30,5 +35,11 @@ export function decodeTextFile(path: string, bytes: Uint8Array): string {
   if (bytes.length > bytesMax) {
     throw new Error(`${path} is larger than 4 MiB; check that this is the right file`);
   }
-  return new TextDecoder(encodingOf(bytes)).decode(bytes).replace(/\r+\n?/g, '\n');
+  try {
+    return strictDecoder(bytes)(bytes, true).replace(/\r+\n?/g, '\n');
+  } catch (cause) {
+    if (!(cause instanceof InvalidText)) throw cause;
+    const advice = bytes[0] === sequenceTag ? conversionAdvice : 'save the file as UTF-8';
+    throw new Error(`${path}:${cause.line}: ${cause.message}; ${advice}`, { cause });
+  }
 }

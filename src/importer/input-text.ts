@@ -1,10 +1,9 @@
-/** Reads a file or standard input as a stream of text: decompresses it, detects its encoding, and decodes it strictly. */
+/** Reads a file or standard input as a stream of text: decompresses it and decodes it strictly. */
 
 import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import type { Readable } from 'node:stream';
-import { decompressed, rethrowUnreadable } from '../backup/line-reader.ts';
-import { encodingOf } from '../config/text-encoding.ts';
+import { rethrowUnreadable, textOf } from '../backup/line-reader.ts';
 import { UsageError } from '../toolkit/output/terminal.ts';
 
 /** An input whose beginning has been read, so that its format can be detected without reading it twice. */
@@ -28,7 +27,8 @@ const headLength = 64 * 1024;
  * That lets it distinguish a long row from a document that has only one line.
  */
 const longHeadLength = 4 * 1024 * 1024;
-const signatureBytes = 8;
+const advice =
+  "Name the file's encoding, such as --encoding windows-1252 for a CSV file from Excel in Western Europe or the Americas, or save it as UTF-8";
 
 /** The magic numbers, in Latin-1, of files that are often mistaken for text. */
 const signatures: readonly (readonly [string, string])[] = [
@@ -56,7 +56,11 @@ export async function openStream(
   name: string,
   encoding: string | undefined,
 ): Promise<Input> {
-  const rest = decode(stream, name, encoding);
+  const rest = textOf(stream, name, {
+    encoding,
+    advice,
+    checkStart: (start) => rejectOtherFormats(start, name),
+  });
   let head = '';
   let isComplete = false;
   let hasSecondLine = false;
@@ -80,62 +84,10 @@ export async function openStream(
   };
 }
 
-async function* decode(
-  stream: Readable,
-  name: string,
-  chosen: string | undefined,
-): AsyncGenerator<string, void> {
-  let decoder: InstanceType<typeof TextDecoder> | undefined;
-  let start = Buffer.alloc(0);
-  let line = 1;
-  const text = (bytes: Buffer, isLast: boolean): string => {
-    decoder ??= decoderFor(bytes, name, chosen);
-    try {
-      const decoded = decoder.decode(bytes, { stream: !isLast });
-      line += countLineBreaks(decoded);
-      return decoded;
-    } catch (cause) {
-      // Find the line with the invalid bytes. Skip the first 3 characters, because the chunk may start in the middle of a valid
-      // character.
-      const lenient = new TextDecoder(decoder.encoding).decode(bytes);
-      line += countLineBreaks(lenient.slice(0, Math.max(0, lenient.indexOf('\ufffd', 3))));
-      throw new UsageError(
-        `${name}, line ${line}: the text is not valid ${decoder.encoding.toUpperCase()}. Name the file's encoding, such as --encoding windows-1252 for a CSV file from Excel in Western Europe or the Americas, or save it as UTF-8`,
-        { cause },
-      );
-    }
-  };
-  try {
-    for await (const chunk of await decompressed(stream)) {
-      if (decoder === undefined) start = Buffer.concat([start, chunk]);
-      if (decoder !== undefined) yield text(chunk, false);
-      else if (start.length >= signatureBytes) yield text(start, false);
-    }
-    yield text(decoder === undefined ? start : Buffer.alloc(0), true);
-  } catch (error) {
-    stream.destroy();
-    rethrowUnreadable(error, name);
-  }
-}
-
-function decoderFor(
-  start: Buffer,
-  name: string,
-  chosen: string | undefined,
-): InstanceType<typeof TextDecoder> {
-  const first = start.toString('latin1', 0, signatureBytes);
+function rejectOtherFormats(start: Buffer, name: string): void {
+  const first = start.toString('latin1');
   const problem = signatures.find(([signature]) => first.startsWith(signature))?.[1];
   if (problem !== undefined) throw new UsageError(`${name} ${problem}`);
-  const hasMark = /^(\xef\xbb\xbf|\xff\xfe|\xfe\xff)/.test(first);
-  return new TextDecoder(hasMark ? encodingOf(start) : (chosen ?? encodingOf(start)), { fatal: true });
-}
-
-/** Counts line feeds, or carriage returns if the text has no line feed. */
-export function countLineBreaks(text: string): number {
-  const lineBreak = text.includes('\n') || text.endsWith('\r') ? '\n' : '\r';
-  let count = 0;
-  for (let at = text.indexOf(lineBreak); at >= 0; at = text.indexOf(lineBreak, at + 1)) count++;
-  return count;
 }
 
 /** Returns the line terminator: a line feed (also for CRLF), or the carriage return of classic Mac OS. */

@@ -22,7 +22,7 @@ test.each<[string, string | Buffer, Options?]>([
   ['mixed line endings', csv.replace('\n', '\r\n')],
   ['CR', csv.replaceAll('\n', '\r')],
   ['UTF-16 and tabs', Buffer.from(`\ufeff${delimited('\t').replaceAll('\n', '\r\n')}`, 'utf16le')],
-  ['UTF-16BE without a BOM', Buffer.from(csv, 'utf16le').swap16()],
+  ['UTF-16BE without a BOM', Buffer.from(csv, 'utf16le').swap16(), { encoding: 'utf-16be' }],
   ['Windows-1252', Buffer.from(csv.replace('€', '\x80'), 'latin1'), { encoding: 'windows-1252' }],
   ['semicolons', delimited(';')],
   ['a sep= line', `sep=^\r\n${delimited('^')}`],

@@ -30,7 +30,7 @@ export function rowOptionGroups(): Record<string, readonly Option[]> {
       new Option('--format <format>', 'format of the input (default: detected)').choices(FORMATS),
       new Option(
         '--encoding <name>',
-        'text encoding, such as windows-1252 (default: UTF-8 or UTF-16)',
+        'text encoding, such as windows-1252 (default: UTF-8, or as the byte order mark says)',
       ).argParser(parseEncoding),
       new Option(
         '--rows-from <field>',

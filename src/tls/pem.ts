@@ -25,8 +25,7 @@ export function certificatesIn(text: string, file: string): readonly [X509Certif
   if (blocks.length !== text.split('-----BEGIN CERTIFICATE-----').length - 1) {
     throw new Error(`${file} is corrupt or was not written completely`);
   }
-  if (blocks.length === 0)
-    throw new Error(`${file} contains no certificate in PEM format${binaryAdvice(text, 'x509')}`);
+  if (blocks.length === 0) throw new Error(`${file} contains no certificate in PEM format`);
   try {
     return blocks.map((block) => new X509Certificate(block)) as [X509Certificate];
   } catch (cause) {
@@ -63,14 +62,6 @@ function keyIn(text: string, file: string): KeyObject {
   try {
     return createPrivateKey(text);
   } catch (cause) {
-    throw new Error(`${file} contains no private key in PEM format${binaryAdvice(text, 'pkey')}`, { cause });
+    throw new Error(`${file} contains no private key in PEM format`, { cause });
   }
-}
-
-/**
- * Suggests a conversion for DER and PKCS #12 files. They begin with the ASN.1 sequence tag, which is the character "0" in ASCII.
- */
-function binaryAdvice(text: string, command: 'x509' | 'pkey'): string {
-  if (!text.startsWith('0') || !text.includes('\ufffd')) return '';
-  return `; convert a DER file with "openssl ${command} -inform der", or a PKCS #12 file with "openssl pkcs12 -nodes"`;
 }

@@ -42,7 +42,7 @@ export function addTransactCommand(program: Command, context: CommandContext): v
     )
     .option(
       '--encoding <name>',
-      'text encoding of the input, such as windows-1252 (default: UTF-8 or UTF-16)',
+      'text encoding of the input, such as windows-1252 (default: UTF-8, or as the byte order mark says)',
       parseEncoding,
     )
     .action(clientAction(context, transact));

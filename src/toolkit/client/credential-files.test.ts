@@ -113,6 +113,9 @@ test('a huge file is rejected by its size', async () => {
 test('reads a UTF-16 token file, and reports invalid contents', () => {
   expect(tokenSource(`@${file('token', Buffer.from('\ufeffabc\r\n', 'utf16le'))}`)()).toBe('abc');
   expect(() => tokenSource(`@${file('token', 'abc\ndef\n')}`)).toThrow('contains several lines');
+  expect(() => tokenSource(`@${file('token', Buffer.from('abcé', 'latin1'))}`)).toThrow(
+    'token:1: the text is not valid UTF-8',
+  );
   expect(() => tokenSource(`@${file('token', '\n')}`)).toThrow('token is empty');
   expect(() => tokenSource(file('ops.token', 'abc'))).toThrow(/use --token '@.*ops\.token/);
 });
