@@ -12,6 +12,7 @@ import { mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { syncDirectoryIfSupported } from '../storage/data-directory/directories.ts';
 import { UsageError } from './output/terminal.ts';
+import { withRetries } from './retry.ts';
 
 /** Names sort in the order of the runs. The random part keeps a name from being reused, which would revive a fenced run. */
 const namePattern = /^\.(.+)\.(\d{9})-[0-9a-f]{12}$/;
@@ -92,22 +93,21 @@ export class WorkDirectory {
 
   /** Deletes the unfinished files, but saves those that were being archived. Throws UsageError. */
   async #remove(): Promise<void> {
-    for (let attempt = 1; ; attempt++) {
-      try {
-        for (const entry of await readdir(this.path, { withFileTypes: true })) {
-          if (entry.isDirectory()) await this.#finishArchive(entry.name);
-          else await rm(join(this.path, entry.name), { force: true });
-        }
-        return await rmdir(this.path);
-      } catch (cause) {
-        const { code, path, message } = cause as NodeJS.ErrnoException;
-        if (code === 'ENOENT' && path === this.path) return;
-        if (attempt === removalsMax)
-          throw new UsageError(
-            `${this.path} cannot be removed: ${message}. If another command is using it, try again when that command has ended`,
-            { cause },
-          );
+    const remove = async (): Promise<void> => {
+      for (const entry of await readdir(this.path, { withFileTypes: true })) {
+        if (entry.isDirectory()) await this.#finishArchive(entry.name);
+        else await rm(join(this.path, entry.name), { force: true });
       }
-    }
+      await rmdir(this.path);
+    };
+    const isGone = ({ code, path }: NodeJS.ErrnoException): boolean =>
+      code === 'ENOENT' && path === this.path;
+    await withRetries(removalsMax, remove, (error) => !isGone(error as Error)).catch((cause: Error) => {
+      if (isGone(cause)) return;
+      throw new UsageError(
+        `${this.path} cannot be removed: ${cause.message}. If another command is using it, try again when that command has ended`,
+        { cause },
+      );
+    });
   }
 }

@@ -7,6 +7,7 @@ import { dirname, join, resolve } from 'node:path';
 import { Backoff } from '../../env/backoff.ts';
 import { syncDirectoryIfSupported } from '../../storage/data-directory/directories.ts';
 import { CommandError } from '../../toolkit/output/terminal.ts';
+import { withRetries } from '../../toolkit/retry.ts';
 import { type MountTables, missingMount } from './mount-table.ts';
 import { type ListedObject, type ObjectStore, type RepositoryEnv, UnreadableObject } from './object-store.ts';
 
@@ -126,19 +127,18 @@ export class FolderStore implements ObjectStore {
   async #attempt<Result>(verb: string, work: () => Promise<Result>): Promise<Result> {
     const { folder, signal } = this.#options;
     const delays = new Backoff(this.#env, backoff);
-    for (let attempt = 1; ; attempt++) {
-      try {
-        return await work();
-      } catch (cause) {
-        if (cause instanceof CommandError) throw cause;
-        const { code, message } = describe(cause);
-        if (!transientCodes.includes(code) || attempt === attemptsMax || signal.aborted)
-          throw new CommandError(`cannot ${verb} the repository ${folder}: ${message}${adviceFor(code)}`, {
-            cause,
-          });
-        await delays.wait(this.#env.timers, signal);
-      }
-    }
+    return await withRetries(attemptsMax, work, async (error) => {
+      if (error instanceof CommandError || !transientCodes.includes(describe(error).code) || signal.aborted)
+        return false;
+      await delays.wait(this.#env.timers, signal);
+      return true;
+    }).catch((cause) => {
+      if (cause instanceof CommandError) throw cause;
+      const { code, message } = describe(cause);
+      throw new CommandError(`cannot ${verb} the repository ${folder}: ${message}${adviceFor(code)}`, {
+        cause,
+      });
+    });
   }
 }
 

@@ -17,6 +17,7 @@ import { durationOfMs, timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { ttlMicrosMax } from '../../key-value/request-options.ts';
 import { CallFailure } from '../../toolkit/client/failure.ts';
 import { keyText } from '../../toolkit/output/response-text.ts';
+import { withRetries } from '../../toolkit/retry.ts';
 import { besideRacingWrites, creatingChanges, overwrites, updatesFor } from './crdt-updates.ts';
 import { isRace, type KeyCalls } from './key-calls.ts';
 import { crdtChangesOf } from './key-state.ts';
@@ -152,7 +153,7 @@ export class StepwiseRewind {
     undeleted: readonly Change[],
     ttl: UpdateRequest['ttl'],
   ): Promise<void> {
-    for (let attempt = 1; ; attempt++) {
+    const update = async (): Promise<void> => {
       const { context, versions } = await this.#readRepaired(key);
       const changes = besideRacingWrites(saved, crdtChangesOf(versions), undeleted);
       if (changes.length === 0) return;
@@ -165,14 +166,13 @@ export class StepwiseRewind {
         options: this.#options.writeOptions,
         ...(creating === undefined && changes.some(overwrites) && { context }),
       };
-      try {
-        await this.#calls.write('update', { ...UpdateRequest.create(), ...request });
-        return;
-      } catch (error) {
-        if (!(error instanceof CallFailure) || error.reason !== 'CONFLICT' || attempt === updateAttemptsMax)
-          throw error;
-      }
-    }
+      await this.#calls.write('update', { ...UpdateRequest.create(), ...request });
+    };
+    await withRetries(
+      updateAttemptsMax,
+      update,
+      (error) => error instanceof CallFailure && error.reason === 'CONFLICT',
+    );
   }
 
   /** Reads the key and repairs all of its replicas. One that had missed the deletion would reject a value of another type. */

@@ -20,6 +20,7 @@ import { grantText, parseGrant } from '../../toolkit/output/grant-text.ts';
 import { clusterCommand } from '../../toolkit/output/suggested-command.ts';
 import { plainTable } from '../../toolkit/output/table.ts';
 import { lineColumns, UsageError } from '../../toolkit/output/terminal.ts';
+import { withRetries } from '../../toolkit/retry.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 import {
   type IdentityOptions,
@@ -329,22 +330,26 @@ async function applyChange(run: CommandRun, prepare: () => Promise<PreparedChang
   run.whenUnknown = `check whether the change was applied (${clusterCommand(flags, 'access')}), or run the command again`;
   /** The failure of an earlier attempt that may have taken effect. It outweighs any later failure. */
   let unknown: CallFailure | undefined;
-  try {
-    for (let attempt = 1; ; attempt++) {
-      const { change, ifMapNumber, done, warnings = [] } = await prepare();
-      const request = { changes: [{ change }], ifMapNumber };
-      const response = await client.mutate(AccessServiceDefinition, 'changeAccess', request).catch(asFailure);
-      if (!(response instanceof CallFailure)) {
-        run.print({ mapNumber: response.mapNumber }, `${done}\n`);
-        for (const warning of warnings) terminal.err(`warning: ${warning}\n`);
-        return;
-      }
+  /** The map on which the last attempt depended, if it may have lost a race. */
+  let racedMap: number | undefined;
+  const attempt = async (): Promise<void> => {
+    racedMap = undefined;
+    const { change, ifMapNumber, done, warnings = [] } = await prepare();
+    const request = { changes: [{ change }], ifMapNumber };
+    const response = await client.mutate(AccessServiceDefinition, 'changeAccess', request).catch(asFailure);
+    if (response instanceof CallFailure) {
       if (response.outcome === 'unknown') unknown = response;
-      const isRace = response.code === 'FAILED_PRECONDITION' || response.code === 'ABORTED';
-      if (!isRace || ifMapNumber === undefined || attempt === attemptsMax) throw response;
-      // Once the map has changed, this attempt can no longer take effect.
-      if ((await currentAccess(client)).mapNumber === ifMapNumber) throw response;
+      if (response.code === 'FAILED_PRECONDITION' || response.code === 'ABORTED') racedMap = ifMapNumber;
+      throw response;
     }
+    run.print({ mapNumber: response.mapNumber }, `${done}\n`);
+    for (const warning of warnings) terminal.err(`warning: ${warning}\n`);
+  };
+  // Once the map has changed, the last attempt can no longer take effect.
+  const hasLostRace = async (): Promise<boolean> =>
+    racedMap !== undefined && (await currentAccess(client)).mapNumber !== racedMap;
+  try {
+    await withRetries(attemptsMax, attempt, hasLostRace);
   } catch (error) {
     throw error instanceof CallFailure ? (unknown ?? error) : error;
   }

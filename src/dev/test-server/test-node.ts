@@ -11,6 +11,7 @@ import { createLogger } from '../../observe/log.ts';
 import { openServingOutput } from '../../server/serving-output.ts';
 import { surviveBrokenConnections } from '../../server/uncaught-errors.ts';
 import { exitCodeOf, SERVER_EXIT } from '../../toolkit/exit-code.ts';
+import { withRetries } from '../../toolkit/retry.ts';
 import { isolatedNetwork } from './isolated-network.ts';
 
 const host = '127.0.0.1';
@@ -29,24 +30,25 @@ export async function startTestNode(clock: Clock): Promise<string> {
     onBrokenConnection: (error) => log.warn({ error }, 'unhandled connection error'),
     onBug: (error) => log.fatal({ error }, 'exiting after an internal error'),
   });
-  for (let attempt = 1; ; attempt++) {
+  const start = async (): Promise<string> => {
     // The node advertises its address to clients, so it needs to know the port before it starts.
     const port = await freePort();
-    try {
-      await Node.start(parseConfig({ flags: settings(port) }).config, {
-        env,
-        log,
-        network: isolatedNetwork(env.timers),
-        openHttpPort: async () => ({ port: 0, close: async () => {} }),
-        // The client port compares deadlines with the wall clock, so it must use the real one.
-        openClientPort: (dependencies, options) => startServer({ ...dependencies, env: realEnv }, options),
-      });
-      return `${host}:${port}`;
-    } catch (error) {
-      // Another process may have taken the port in the meantime.
-      if (exitCodeOf(error as Error) !== SERVER_EXIT.portInUse || attempt === portAttemptsMax) throw error;
-    }
-  }
+    await Node.start(parseConfig({ flags: settings(port) }).config, {
+      env,
+      log,
+      network: isolatedNetwork(env.timers),
+      openHttpPort: async () => ({ port: 0, close: async () => {} }),
+      // The client port compares deadlines with the wall clock, so it must use the real one.
+      openClientPort: (dependencies, options) => startServer({ ...dependencies, env: realEnv }, options),
+    });
+    return `${host}:${port}`;
+  };
+  // Another process may have taken the port in the meantime.
+  return await withRetries(
+    portAttemptsMax,
+    start,
+    (error) => exitCodeOf(error as Error) === SERVER_EXIT.portInUse,
+  );
 }
 
 function settings(port: number): ConfigFlag[] {
