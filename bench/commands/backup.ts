@@ -138,6 +138,7 @@ async function measureMemory(session: Session, keyFile: string, keys: number): P
   await repository.writeManifest(chain, {
     ...{ kindredRepository: 1, cluster: 'bench', begun: time, finished: time, configuration, access: null },
     ...{ parent: null, recipient: key.recipient, partitions, uploadedBytes: writer.uploadedBytes },
+    ...{ mapNumber: 1, recentRevision: 0, identity: { id: '1', nodes: { n1: 1 } } },
     buckets: [
       { name: 'default', records: keys, layers, digest: '', corrections: [], isLocal: false, unproven: null },
     ],
@@ -153,9 +154,10 @@ async function measureMemory(session: Session, keyFile: string, keys: number): P
   const server = new ScriptedServer(
     [ClusterServiceDefinition, TopologyServiceDefinition, AccessServiceDefinition, exports],
     {
-      exportConfiguration: async () => ({ configuration: JSON.stringify(configuration) }),
-      getTopology: async () => ({}),
-      getAccess: async () => ({}),
+      exportConfiguration: async () => ({ configuration: JSON.stringify(configuration), mapNumber: 1 }),
+      getTopology: async () => ({ clusterTime: { micros: Date.now() * 1000 } }),
+      getPlacement: async () => ({ nodes: [{ id: 'n1', identity: 1 }] }),
+      getAccess: async () => ({ mapNumber: 1 }),
       async *export() {
         const layerOf = (number: number): number =>
           number % changeStride < layersMax ? number % changeStride : 0;
