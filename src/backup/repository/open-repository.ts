@@ -46,6 +46,13 @@ export async function openRepository(location: string, options: OpenOptions): Pr
       readKey,
     );
   const { S3Store } = await import('./s3-store.ts');
-  const store = new S3Store(repositoryEnv, { ...options, bucket, prefix: path === '' ? '' : `${path}/` });
+  const { readAwsProfile } = await import('./aws-profile.ts');
+  const profile = await readAwsProfile(environment);
+  const store = new S3Store(repositoryEnv, {
+    ...options,
+    profile,
+    bucket,
+    prefix: path === '' ? '' : `${path}/`,
+  });
   return new Repository(location, store, key, readKey);
 }

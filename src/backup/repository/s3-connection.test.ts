@@ -13,6 +13,7 @@ import { join } from 'node:path';
 import { afterAll, expect, onTestFinished, test } from 'vitest';
 import { failure, serve, success, testStore } from '../../../test/support/fakes/scripted-s3.ts';
 import { type IssueTestOptions, TestAuthority } from '../../../test/support/tls/test-authority.ts';
+import { readAwsProfile } from './aws-profile.ts';
 import { s3Connection } from './s3-connection.ts';
 import { proxySettings } from './s3-proxy.ts';
 
@@ -76,16 +77,23 @@ test.each([
   [{ AWS_PROFILE: 'garage', AWS_IGNORE_CONFIGURED_ENDPOINT_URLS: 'true' }, undefined, 'garage', undefined],
   [{ AWS_PROFILE: 'nested' }, 'https://s3.example.com', 'nested', false],
   [{ AWS_PROFILE: 'nested', AWS_ENDPOINT_URL: 'http://minio' }, 'http://minio', 'us-east-1', true],
-])('chooses the server with a profile and %o', (variables, ...expected) => {
+])('chooses the server with a profile and %o', async (variables, ...expected) => {
   const environment = { HOME: devNull, AWS_CONFIG_FILE: file('config', config), ...variables };
-  const { endpoint, region, forcePathStyle } = s3Connection(environment, 'acme', expect.unreachable).config;
+  const profile = await readAwsProfile(environment);
+  const { endpoint, region, forcePathStyle } = s3Connection(
+    environment,
+    profile,
+    'acme',
+    expect.unreachable,
+  ).config;
   expect([endpoint, region, forcePathStyle]).toEqual(expected);
 });
 
 test("uses a profile's endpoint, region and CA bundle", async () => {
   const { environment, requests, headers } = await tlsServer();
   const profile = `[default]\nendpoint_url = ${environment.AWS_ENDPOINT_URL}\nregion = garage\nca_bundle = ${bundle}`;
-  await testStore({ AWS_CONFIG_FILE: file('config', profile) }).store.delete('a');
+  const read = await readAwsProfile({ HOME: devNull, AWS_CONFIG_FILE: file('config', profile) });
+  await testStore({}, 'acme', read).store.delete('a');
   expect(requests).toEqual([expect.stringContaining('DELETE /acme/shop/a')]);
   expect(headers[0]?.authorization).toContain('/garage/s3/');
 });
@@ -128,8 +136,7 @@ test.each([
 });
 
 test("rejects a profile's endpoint that is not a URL", () => {
-  const AWS_CONFIG_FILE = file('bare', '[default]\nendpoint_url = minio:9000');
-  expect(() => testStore({ AWS_CONFIG_FILE })).toThrow('endpoint_url must be a URL');
+  expect(() => testStore({}, 'acme', { endpoint_url: 'minio:9000' })).toThrow('endpoint_url must be a URL');
 });
 
 test('tunnels through https_proxy with its credentials, and retries when the proxy fails', async () => {
@@ -200,7 +207,7 @@ test.each([
   ['aws.com', 'http://proxy:3128'],
 ])('no_proxy=%s applies to whole domains', (NO_PROXY, proxy) => {
   const environment = { HOME: devNull, https_proxy: 'proxy:3128', NO_PROXY };
-  expect(s3Connection(environment, 'acme', expect.unreachable).proxy).toBe(proxy);
+  expect(s3Connection(environment, {}, 'acme', expect.unreachable).proxy).toBe(proxy);
 });
 
 test.each([

@@ -8,7 +8,7 @@ import { readTextFile } from '../../config/text-file.ts';
 import { certificatesIn, normalizePem } from '../../tls/pem.ts';
 import { expandHome } from '../../toolkit/home-path.ts';
 import { type Terminal, UsageError } from '../../toolkit/output/terminal.ts';
-import { type AwsProfile, readAwsProfile } from './aws-profile.ts';
+import type { AwsProfile } from './aws-profile.ts';
 import { proxySettings } from './s3-proxy.ts';
 
 export interface S3Connection {
@@ -26,10 +26,10 @@ const silenceMsMax = 60_000;
 /** Throws UsageError. */
 export function s3Connection(
   environment: Terminal['environment'],
+  profile: AwsProfile,
   bucket: string,
   note: (text: string) => void,
 ): S3Connection {
-  const profile = readAwsProfile(environment);
   const variable = ['AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL'].find((name) => environment[name]);
   const endpoint = variable === undefined ? endpointOf(profile, environment) : environment[variable];
   const isFromProfile = variable === undefined && endpoint !== undefined;
@@ -37,11 +37,11 @@ export function s3Connection(
   if (endpoint !== undefined && !(/^https?:\/\//.test(endpoint) && URL.canParse(endpoint)))
     throw new UsageError(`${setting} must be a URL such as https://s3.example.com`);
   // If a variable selects the server, the profile's region may be meant for another one.
-  const profileRegion = variable === undefined ? profile.get('region') : undefined;
+  const profileRegion = variable === undefined ? profile['region'] : undefined;
   const region =
     environment['AWS_REGION'] || environment['AWS_DEFAULT_REGION'] || profileRegion || 'us-east-1';
   // Other servers rarely have a DNS name for each bucket.
-  const forcePathStyle = !(isFromProfile && profile.get('s3.addressing_style') === 'virtual');
+  const forcePathStyle = !(isFromProfile && profile['s3.addressing_style'] === 'virtual');
   const url = new URL(endpoint ?? 'https://s3.amazonaws.com');
   if (endpoint === undefined) url.hostname = `${bucket}.s3.${region}.amazonaws.com`;
   const { proxyEnv, proxy } = proxySettings(environment, url, note);
@@ -66,8 +66,8 @@ export function s3Connection(
 
 function endpointOf(profile: AwsProfile, environment: Terminal['environment']): string | undefined {
   const ignore =
-    environment['AWS_IGNORE_CONFIGURED_ENDPOINT_URLS'] || profile.get('ignore_configured_endpoint_urls');
-  return ignore === 'true' ? undefined : (profile.get('s3.endpoint_url') ?? profile.get('endpoint_url'));
+    environment['AWS_IGNORE_CONFIGURED_ENDPOINT_URLS'] || profile['ignore_configured_endpoint_urls'];
+  return ignore === 'true' ? undefined : (profile['s3.endpoint_url'] ?? profile['endpoint_url']);
 }
 
 /** The bundle adds to the default authorities, so that `NODE_EXTRA_CA_CERTS` and Amazon's own services still work. */
@@ -76,7 +76,7 @@ function trustedAuthorities(
   profile: AwsProfile,
   note: (text: string) => void,
 ): SecureContext | undefined {
-  const path = expandHome(environment['AWS_CA_BUNDLE'] || profile.get('ca_bundle') || '');
+  const path = expandHome(environment['AWS_CA_BUNDLE'] || profile['ca_bundle'] || '');
   if (path === '') return undefined;
   try {
     const bundle = certificatesIn(normalizePem(readTextFile(path)), path);

@@ -1,7 +1,7 @@
 /** Translates `https_proxy`, `http_proxy` and `no_proxy` for Node.js, which accepts fewer forms than curl and the AWS CLI do. */
 
 import type { ProxyEnv } from 'node:http';
-import { BlockList, isIP } from 'node:net';
+import { bypassesProxy, noProxyEntries } from '../../toolkit/client/no-proxy.ts';
 import type { Terminal } from '../../toolkit/output/terminal.ts';
 
 export interface ProxySettings {
@@ -23,13 +23,8 @@ export function proxySettings(
   const name = server.protocol === 'https:' ? 'https_proxy' : 'http_proxy';
   if (variable(name) === '') return {};
   const host = server.hostname.replace(/[[\]]/g, '');
-  const exempt = variable('no_proxy')
-    .toLowerCase()
-    .split(/[\s,]+/)
-    .map((entry) => (isInSubnet(host, entry) ? host : entry.replace(/^\*?\.|[[\]]/g, '')))
-    .filter((entry) => entry !== '');
-  const address = `${host}:${server.port || (name === 'https_proxy' ? 443 : 80)}`;
-  const isExempt = exempt.some((entry) => ['*', address].includes(entry) || `.${host}`.endsWith(`.${entry}`));
+  const exempt = noProxyEntries(variable('no_proxy'));
+  const isExempt = bypassesProxy(exempt, host, Number(server.port || (name === 'https_proxy' ? 443 : 80)));
   const url = URL.parse(variable(name).includes('://') ? variable(name) : `http://${variable(name)}`);
   const hasSupport = supportsProxies(nodeVersion);
   if (!hasSupport || url === null || !['http:', 'https:'].includes(url.protocol)) {
@@ -44,16 +39,6 @@ export function proxySettings(
   const href = url.href.replace(/%(?![\da-f]{2})/gi, '%25');
   const hosts = [...exempt.flatMap((entry) => [entry, `.${entry}`]), ...(isExempt ? [host] : [])];
   return { proxyEnv: { [name]: href, no_proxy: hosts.join(',') }, proxy: isExempt ? undefined : url.origin };
-}
-
-function isInSubnet(host: string, entry: string): boolean {
-  const [, network = '', bits] = /^(.+)\/(\d+)$/.exec(entry) ?? [];
-  const version = isIP(host);
-  if (version === 0 || isIP(network) !== version || Number(bits) > (version === 4 ? 32 : 128)) return false;
-  const family = version === 4 ? 'ipv4' : 'ipv6';
-  const subnet = new BlockList();
-  subnet.addSubnet(network, Number(bits), family);
-  return subnet.check(host, family);
 }
 
 function supportsProxies(nodeVersion: string): boolean {

@@ -13,6 +13,7 @@ import {
 } from '@aws-sdk/client-s3';
 import { Backoff } from '../../env/backoff.ts';
 import { CommandError, type Terminal } from '../../toolkit/output/terminal.ts';
+import type { AwsProfile } from './aws-profile.ts';
 import { type ListedObject, type ObjectStore, type RepositoryEnv, UnreadableObject } from './object-store.ts';
 import { type S3Connection, s3Connection } from './s3-connection.ts';
 import { diagnose, failureText, InvalidResponse, type S3Failure } from './s3-failure.ts';
@@ -22,6 +23,7 @@ export interface S3Options {
   /** Empty, or a path that ends with a slash. */
   readonly prefix: string;
   readonly environment: Terminal['environment'];
+  readonly profile?: AwsProfile;
   /** The default is the SDK's chain of standard sources. */
   readonly credentials?: S3ClientConfig['credentials'];
   /** Once it is aborted, a failed request is no longer retried. */
@@ -65,10 +67,10 @@ export class S3Store implements ObjectStore {
 
   /** Throws UsageError if a setting is invalid. */
   constructor(env: RepositoryEnv, options: S3Options) {
-    const { environment, credentials, bucket, note } = options;
+    const { environment, profile = {}, credentials, bucket, note } = options;
     this.#env = env;
     this.#options = options;
-    this.#connection = s3Connection(environment, bucket, note);
+    this.#connection = s3Connection(environment, profile, bucket, note);
     this.#config = {
       ...this.#connection.config,
       followRegionRedirects: true,

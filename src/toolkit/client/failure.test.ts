@@ -1,9 +1,11 @@
 import { once } from 'node:events';
 import { createServer as createHttpServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { connect } from 'node:net';
 import { Status as Code, ServerError } from 'nice-grpc';
-import { expect, test, vi } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { failureOf, useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
+import { serve } from '../../../test/support/fakes/scripted-s3.ts';
 import {
   type ErrorDetail,
   ErrorReason,
@@ -137,6 +139,7 @@ test('a failure through a proxy names the proxy and explains how to bypass it', 
   using log = vi.spyOn(console, 'error').mockImplementation(() => undefined);
   vi.stubEnv('http_proxy', 'http://127.0.0.1:1');
   vi.stubEnv('no_proxy', '');
+  vi.stubEnv('NO_PROXY', '');
   try {
     const { code, err } = await run(['get', 'k', '-e', '127.0.0.1:2']);
     expect(code).toBe(1);
@@ -144,11 +147,35 @@ test('a failure through a proxy names the proxy and explains how to bypass it', 
     expect(err).toContain('what to do: the call went through the HTTP proxy from $http_proxy.');
     expect(err).toContain('export no_proxy=127.0.0.1\n');
     expect(log.mock.calls).toEqual([[expect.stringContaining('Failed to connect to proxy 127.0.0.1:1')]]);
-    vi.stubEnv('no_proxy', 'example.com,127.0.0.1');
-    expect((await run(['get', 'k', '-e', '127.0.0.1:2'])).err).toContain('is a node running at 127.0.0.1:2?');
+    for (const list of ['example.com,127.0.0.1', 'example.com, 127.0.0.1:2', '127.0.0.0/8', '*']) {
+      vi.stubEnv('no_proxy', list);
+      expect((await run(['get', 'k', '-e', '127.0.0.1:2'])).err).toContain(
+        'is a node running at 127.0.0.1:2?',
+      );
+    }
   } finally {
     vi.unstubAllEnvs();
   }
+});
+
+test('a call goes through a proxy with its credentials', async () => {
+  const tunnels: unknown[] = [];
+  const proxy = createHttpServer().on('connect', ({ url, headers }, socket) => {
+    tunnels.push([url, headers['proxy-authorization']]);
+    socket.write('HTTP/1.1 200 OK\r\n\r\n', () => {
+      const target = connect(Number(node.endpoint.split(':')[1]), '127.0.0.1');
+      for (const end of [socket, target]) end.on('error', () => end.destroy());
+      onTestFinished(() => void target.destroy());
+      socket.pipe(target).pipe(socket);
+    });
+  });
+  const { port } = await serve(proxy);
+  vi.stubEnv('grpc_proxy', `http://ann:a%40b@127.0.0.1:${port}`);
+  // An empty entry exempts nothing, and a domain matches only whole labels.
+  vi.stubEnv('no_proxy', '7.0.0.1,');
+  onTestFinished(() => void vi.unstubAllEnvs());
+  expect((await run(['put', 'k', 'v'])).code).toBe(0);
+  expect(tunnels).toEqual([[node.endpoint, `Basic ${btoa('ann:a@b')}`]]);
 });
 
 test('suggested commands reach the same key', async () => {

@@ -207,7 +207,7 @@ export class NodeConnection {
       this.#session = undefined;
     };
     try {
-      this.#proxy = await proxyOf(this.#endpoint);
+      this.#proxy = proxyOf(this.#endpoint, hostAndPort(this.#endpoint));
       const address = this.#proxy?.address ?? this.#endpoint;
       if (token !== undefined && tls === undefined && !isLoopback(hostAndPort(address).host)) {
         const message = `cannot send the token to ${address} unencrypted: connect with TLS (--ca ca.crt, or --ca system)`;

@@ -4,6 +4,7 @@ import { hasPhrase } from '../../core/released-messages.ts';
 import { shellWord } from '../../core/shell-words.ts';
 import { DEFAULT_ENDPOINT } from '../client/endpoint-list.ts';
 import { type CallFailure, reasonName } from '../client/failure.ts';
+import { noProxyVariable } from '../client/proxy.ts';
 import { toBase64Url } from './bytes-text.ts';
 import { formatDurationMs } from './duration-text.ts';
 import { clusterCommand, keyCommand, type RepeatedFlags } from './suggested-command.ts';
@@ -289,10 +290,9 @@ function adviceWithoutReason(failure: CallFailure): string | undefined {
     : 'try again';
 }
 
-/** gRPC uses `no_grpc_proxy` instead of `no_proxy` if both are set. */
 function proxyAdvice(endpoint: string, variable: string): string {
   const host = endpoint.replace(/:\d+$/, '').replace(/^\[|\]$/g, '');
-  const list = process.env['no_grpc_proxy'] ? 'no_grpc_proxy' : 'no_proxy';
+  const list = noProxyVariable();
   const others = process.env[list] ? `"$${list}",${shellWord(host)}` : shellWord(host);
   return `the call went through the HTTP proxy from $${variable}. To reach the node directly: export ${list}=${others}`;
 }

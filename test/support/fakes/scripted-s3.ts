@@ -5,6 +5,7 @@ import { createServer, type IncomingHttpHeaders, type Server, type ServerRespons
 import type { AddressInfo } from 'node:net';
 import { devNull } from 'node:os';
 import { onTestFinished, vi } from 'vitest';
+import type { AwsProfile } from '../../../src/backup/repository/aws-profile.ts';
 import type { RepositoryEnv } from '../../../src/backup/repository/object-store.ts';
 import { S3Store } from '../../../src/backup/repository/s3-store.ts';
 import { FakeEnv } from './fake-env.ts';
@@ -76,13 +77,18 @@ export function impatientEnv(delaysMs: number[] = []): RepositoryEnv {
   return { ...new FakeEnv(), timers: { after } };
 }
 
-export function testStore(environment: Record<string, string>, bucket = 'acme'): TestStore {
+export function testStore(
+  environment: Record<string, string>,
+  bucket = 'acme',
+  profile: AwsProfile = {},
+): TestStore {
   const delaysMs: number[] = [];
   const stop = new AbortController();
   const notes: string[] = [];
   const store = new S3Store(impatientEnv(delaysMs), {
     bucket,
     prefix: 'shop/',
+    profile,
     environment: { HOME: devNull, ...environment },
     credentials: { accessKeyId: 'test', secretAccessKey: 'test' },
     signal: stop.signal,
