@@ -76,7 +76,7 @@ function exportThrough(endpoints: readonly ClientConnection[]): BackupSource['ex
   const encoded = (records: readonly ExportedRecord[]): Uint8Array[] =>
     records.map((record) => ExportedRecord.encode(record).finish());
   return async function* (bucket, mapVersion) {
-    const request = backupRequest(bucket, {}, true);
+    const request = backupRequest(bucket, {});
     let failure: CallFailure | undefined;
     for (const connection of endpoints) {
       const messages: ExportResponse[] = [];

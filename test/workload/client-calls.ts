@@ -49,6 +49,7 @@ export class ClientCalls {
   readonly bufferedPercent: number | undefined;
   readonly syncOnePercent: number | undefined;
   readonly writeTimeoutMs: number | undefined;
+  readonly avoidsTouches: boolean;
   readonly #transports: readonly ClientTransport[];
   readonly #region: ClientRegion | undefined;
   readonly #env: Pick<Env, 'clock' | 'timers'>;
@@ -68,9 +69,17 @@ export class ClientCalls {
       syncOnePercent,
       region,
       writeTimeoutMs,
+      avoidsTouches = false,
     }: Pick<
       ClientPlan,
-      'name' | 'keys' | 'operations' | 'bufferedPercent' | 'syncOnePercent' | 'region' | 'writeTimeoutMs'
+      | 'name'
+      | 'keys'
+      | 'operations'
+      | 'bufferedPercent'
+      | 'syncOnePercent'
+      | 'region'
+      | 'writeTimeoutMs'
+      | 'avoidsTouches'
     >,
     dependencies: ClientCallsDependencies,
   ) {
@@ -80,6 +89,7 @@ export class ClientCalls {
     this.bufferedPercent = bufferedPercent;
     this.syncOnePercent = syncOnePercent;
     this.writeTimeoutMs = writeTimeoutMs;
+    this.avoidsTouches = avoidsTouches;
     this.random = dependencies.random;
     this.#transports = dependencies.transports;
     this.#region = region && new ClientRegion(region, this.random);

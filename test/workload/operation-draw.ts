@@ -155,6 +155,10 @@ export interface WriteWish {
 
 export function drawWrite(calls: ClientCalls, known: KnownKey, wish: WriteWish): IntendedWrite {
   const { random } = calls;
+  if (wish.action === 'touch' && calls.avoidsTouches) {
+    const causality = wish.causality.kind === 'found' ? withContext(known.latest) : wish.causality;
+    return drawWrite(calls, known, { ...wish, action: 'put', causality, expiry: defaultExpiry(known) });
+  }
   const action = wish.action ?? 'put';
   const level = calls.levelFor(wish.level ?? drawWriteLevel(random));
   return {

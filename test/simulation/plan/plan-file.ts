@@ -173,6 +173,7 @@ const plan = z.strictObject({
         bufferedPercent: percent.optional(),
         syncOnePercent: percent.optional(),
         writeTimeoutMs: count.optional(),
+        avoidsTouches: z.boolean().optional(),
         region: z
           .strictObject({
             initialRegion: name,

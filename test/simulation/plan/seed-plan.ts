@@ -321,6 +321,8 @@ export interface ClientPlan {
   readonly region?: ClientRegionPlan | undefined;
   /** The timeout of writes, unless the client's profile sets one. By default, it is random and sometimes very short. */
   readonly writeTimeoutMs?: number | undefined;
+  /** True if the client sends a put instead of each touch. */
+  readonly avoidsTouches?: boolean | undefined;
 }
 
 export interface KeyName {

@@ -1,7 +1,7 @@
 /** Half of the `upgrade` plans start from a cluster that runs the previous release, but has never needed that release's storage format. */
 
 import type { Release } from '../../../tools/releases.ts';
-import type { ClientProfile, SeedPlan } from './seed-plan.ts';
+import type { SeedPlan } from './seed-plan.ts';
 
 export interface OldStart {
   /** The release that founds the cluster. Its nodes move to the previous release before the clients start. */
@@ -16,13 +16,6 @@ const starts: readonly (OldStart | undefined)[] = [
   undefined,
   { founder: '0.6.0', format: 13 },
 ];
-
-/** Replaces the clients that send touches. */
-const withoutTouches: Partial<Record<ClientProfile, ClientProfile>> = {
-  expirer: 'deleter',
-  mixed: 'retrier',
-  streamer: 'batcher',
-};
 
 /** Returns `undefined` if the previous release or this one founds the cluster. */
 export function oldStartOf({ profile, seed }: SeedPlan): OldStart | undefined {
@@ -39,9 +32,5 @@ export function startsInOldFormat(plan: SeedPlan): boolean {
  */
 export function withStartingFormat(plan: SeedPlan): SeedPlan {
   if (!startsInOldFormat(plan)) return plan;
-  const clients = plan.clients.map((client) => ({
-    ...client,
-    profile: withoutTouches[client.profile] ?? client.profile,
-  }));
-  return { ...plan, clients };
+  return { ...plan, clients: plan.clients.map((client) => ({ ...client, avoidsTouches: true })) };
 }

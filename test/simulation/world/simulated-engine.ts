@@ -86,7 +86,7 @@ export class SimulatedEngine implements StorageEngine {
     try {
       return this.#disk.get(key)?.slice();
     } catch (cause) {
-      // As in LevelDB and LMDB, a read error doesn't stop writes.
+      // As in the real engines, a read error doesn't stop writes.
       throw engineError(cause, 'reading from', this.#path);
     }
   }
