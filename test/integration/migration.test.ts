@@ -1,126 +1,124 @@
 /**
- * Real processes: data directories that earlier releases wrote are migrated from LevelDB to RocksDB.
+ * Real processes: a node refuses to migrate when that isn't safe or possible, and its advice works.
  *
  * @module-tag slow
  */
 
-import { readdirSync } from 'node:fs';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { Client } from '../../clients/typescript/src/index.ts';
-import { forEachConcurrently } from '../../src/env/async.ts';
 import { BlindWrite } from '../../src/gen/kindred/v1/types.ts';
 import { SERVER_EXIT } from '../../src/toolkit/exit-code.ts';
 import { root } from '../../tools/command.ts';
-import { checkoutOfRelease, levelDbReleases, type Release, releaseCommits } from '../../tools/releases.ts';
-import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { checkoutOfRelease, previousCommit, releaseCommits } from '../../tools/releases.ts';
+import { quickFlags, RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
 import { testWithAndWithoutShards } from '../support/clusters/with-shards.ts';
 import { runCommandLine } from '../support/fakes/scripted-node.ts';
 import { retryingClient } from '../support/grpc/retrying-client.ts';
-import { Loops } from '../support/loops.ts';
 
-const migrate = ['--set', 'storage.migrate=true'];
 const buckets = [{ name: 'default' }, { name: 'locks', conflict_policy: 'linearizable' }];
 
-test.for(levelDbReleases)(
-  'the data of release %s reads the same before and after a migration',
-  async (release) => {
-    const checkout = await checkoutOfRelease(releaseCommits[release]);
-    await using cluster = await RealCluster.start({
-      nodes: 1,
-      checkout,
-      flags: [...quickFlags, '--replication', '1'],
-      buckets: release === '0.1.0' ? undefined : buckets,
-    });
-    const node = cluster.node(0);
-    const read = await writeSample(node, release);
-    const sample = await read();
-    const replica = /"replica":"\w+"/.exec(node.log)?.[0];
+test('a cluster of 0.7.0 upgrades one node at a time through 0.8.0', async () => {
+  const [older, previous] = [
+    await checkoutOfRelease(releaseCommits['0.7.0']),
+    await checkoutOfRelease(previousCommit),
+  ];
+  await using cluster = await RealCluster.start({ checkout: older, flags: quickFlags, buckets });
+  const node = cluster.node(0);
+  const read = await writeSample(node);
+  const sample = await read();
 
-    await restart(node, root);
-    expect(await read()).toEqual(sample);
-    await restart(node, checkout);
-    expect(await read()).toEqual(sample);
-
-    await restart(node, root, migrate);
-    expect(node.log).toMatch(/repairedKeys.*reading.*copying.*verifying.*migrated to RocksDB/s);
-    expect(node.log).toContain(replica);
-    expect(await read()).toEqual(sample);
-
-    await expect(restart(node, checkout)).rejects.toThrow('has storage format 12');
-    expect(await node.exited).toBe(SERVER_EXIT.storage);
-    await restart(node, root, migrate);
-    expect(node.log).not.toContain('migrating');
-    expect(await read()).toEqual(sample);
-  },
-);
-
-test('a cluster migrates under load without a failed request', async () => {
-  const checkout = await checkoutOfRelease(releaseCommits['0.3.0']);
-  await using cluster = await RealCluster.start({ checkout, flags: quickFlags, buckets });
-  using client = new Client(
-    cluster.nodes.map(({ address }) => address),
-    { timeoutMs: 60_000 },
-  );
-  const checks: (() => Promise<void>)[] = [];
-  await using load = new Loops(4, async (loop, count) => {
-    const [bucket, key] = [loop % 2 === 0 ? 'default' : 'locks', `${loop}-${count}`];
-    const value = key.repeat(count % 10 === 0 ? 2_000 : 10);
-    const check = async (): Promise<void> => {
-      const result = await client.get(bucket, key);
-      expect(result.state === 'found' && Buffer.from(result.value.data).toString()).toBe(value);
-    };
-    await client.put(bucket, key, value);
-    await check();
-    checks.push(check);
-    // The pause leaves CPU time for the node that is restarting.
-    await sleep(50);
-  });
-  const unmigrated: (string | undefined)[] = [];
-  for (const flags of [[], migrate]) {
-    for (const node of cluster.nodes) {
-      const goal = checks.length + 40;
-      await until(async () => checks.length >= goal || !load.isRunning);
-      await restart(node, root, flags);
+  await expectRefusal(node, 'n2 (last seen on 0.7.0), n3 (last seen on 0.7.0)');
+  await restart(node, older);
+  for (const checkout of [previous, root]) {
+    for (const each of cluster.nodes) {
+      await restart(each, checkout);
       await expect
-        .poll(() => runCommandLine(node.address, ['status']), { interval: 200 })
+        .poll(() => runCommandLine(each.address, ['status']), { interval: 200 })
         .toMatchObject({ code: 0 });
-      unmigrated.push(await unmigratedNodes(node));
     }
   }
-  await load.stop();
-  expect(unmigrated.slice(2)).toEqual(['n1, n2, n3', 'n2, n3', 'n3', undefined]);
-  await forEachConcurrently(checks, 32, (check) => check());
+  expect(await read()).toEqual(sample);
+});
+
+testWithAndWithoutShards('a stopped cluster of 0.7.0 upgrades with one override', {}, async (shards) => {
+  const checkout = await checkoutOfRelease(releaseCommits['0.7.0']);
+  await using cluster = await RealCluster.start({ checkout, shards, flags: quickFlags, buckets });
+  const read = await writeSample(cluster.node(0));
+  const sample = await read();
+  const restartAll = async (prepare: (node: RealNode, index: number) => readonly string[]): Promise<void> => {
+    await Promise.all(cluster.nodes.map((node) => node.isRunning && node.kill('SIGTERM')));
+    for (const [index, node] of cluster.nodes.entries()) {
+      node.runsFrom(root);
+      node.environment = {};
+      node.start(prepare(node, index));
+    }
+    await cluster.ready();
+    expect(await read()).toEqual(sample);
+  };
+
+  await expectRefusal(cluster.node(0), '--set storage.offline_upgrade=true');
+  await restartAll((node, index) => {
+    if (index === 0) return ['--set', 'storage.offline_upgrade=true'];
+    node.environment = { KINDRED_STORAGE_OFFLINE_UPGRADE: 'true' };
+    return [];
+  });
+  for (const { log } of cluster.nodes) expect(log).toContain('migrated the data directory');
+  await restartAll((_, index) => (index === 0 ? ['--set', 'storage.offline_upgrade=true'] : []));
+  expect(cluster.nodes.map(({ log }) => log.includes('remove storage.offline_upgrade'))).toEqual([
+    true,
+    false,
+    false,
+  ]);
 });
 
 testWithAndWithoutShards(
-  'a machine that cannot load RocksDB uses LevelDB, and never starts empty on a migrated directory',
+  'a machine that cannot load RocksDB keeps its LevelDB directory for 0.8.0',
   {},
   async (shards) => {
-    await using cluster = await RealCluster.plan({ nodes: 1, shards, flags: quickFlags });
+    const previous = await checkoutOfRelease(previousCommit);
+    await using cluster = await RealCluster.plan({ nodes: 1, shards, flags: quickFlags, buckets });
     const node = cluster.node(0);
-    const oldMachine = failingToLoad('rocksdb-js');
-    node.environment = oldMachine;
-    await restart(node, root);
-    expect(node.log).toMatch(/uses LevelDB.*RocksDB could not be loaded: old glibc\. Reinstall/);
-    await restart(node, root, migrate);
-    expect(node.log).toMatch(/keeps using LevelDB.*RocksDB could not be loaded: old glibc/);
-    for (const { data } of node.members) expect(readdirSync(data)).not.toContain('rocksdb');
+    const usesRocksDb = () => node.members.map(({ data }) => existsSync(join(data, 'rocksdb')));
+    node.environment = failingToLoad('rocksdb-js');
+    await expectRefusal(node, 'RocksDB could not be loaded: old glibc. Reinstall');
+    await restart(node, previous);
+    const read = await writeSample(node);
+    const sample = await read();
+
+    await expectRefusal(node, 'The data was not modified: RocksDB could not be loaded');
+    expect(usesRocksDb()).not.toContain(true);
+    await restart(node, previous);
+    expect(await read()).toEqual(sample);
 
     node.environment = {};
-    await restart(node, root, migrate);
-    node.environment = oldMachine;
-    await expect(restart(node, root)).rejects.toThrow('RocksDB could not be loaded');
-    expect(await node.exited).toBe(SERVER_EXIT.storage);
+    await restart(node, root, ['--set', 'storage.migrate=false']);
+    expect(node.log).toMatch(/reading.*copying.*verifying.*from LevelDB to RocksDB/s);
+    expect([usesRocksDb().includes(false), await read()]).toEqual([false, sample]);
+    node.environment = failingToLoad('rocksdb-js');
+    await expectRefusal(node, 'RocksDB could not be loaded');
   },
 );
+
+test('0.8.0 rejects a directory in format 16 that crashed with a front log, and loses none of its writes', async () => {
+  await using cluster = await RealCluster.start({ nodes: 1, flags: quickFlags });
+  const node = cluster.node(0);
+  const [client, key] = [retryingClient(node), { key: Buffer.from('logged') }];
+  for (let count = 0; count < 100; count++)
+    await client.put({ key, value: { data: Buffer.from(`${count}`) } });
+  const { versions } = await client.get({ key });
+  await node.kill('SIGKILL');
+
+  await expectRefusal(node, 'has storage format 16', await checkoutOfRelease(previousCommit));
+  await restart(node, root);
+  expect(await client.get({ key })).toMatchObject({ versions });
+});
 
 test('a node that cannot load LMDB says why', async () => {
   await using cluster = await RealCluster.plan({ nodes: 1, engine: 'btree', flags: quickFlags });
   const node = cluster.node(0);
   node.environment = failingToLoad('@lmdb');
-  await expect(restart(node, root)).rejects.toThrow('LMDB could not be loaded: old glibc. Reinstall');
-  expect(await node.exited).toBe(SERVER_EXIT.storage);
+  await expectRefusal(node, 'LMDB could not be loaded: old glibc. Reinstall');
 });
 
 /** Returns an environment in which a native library can't be loaded. */
@@ -137,22 +135,17 @@ async function restart(node: RealNode, checkout: string, flags: readonly string[
   await node.ready();
 }
 
-async function unmigratedNodes({ address }: RealNode): Promise<string | undefined> {
-  const { out } = await runCommandLine(address, ['status', '--timeout', '60s']);
-  expect(out).toContain('nodes up');
-  return /not migrated from LevelDB to RocksDB: (.*?)\./.exec(out)?.[1];
+async function expectRefusal(node: RealNode, message: string, checkout: string = root): Promise<void> {
+  await expect(restart(node, checkout)).rejects.toThrow('could not start');
+  expect([await node.exited, node.log]).toEqual([SERVER_EXIT.storage, expect.stringContaining(message)]);
 }
 
-/** Writes each kind of record that the release has, and returns a function that reads them all. */
-async function writeSample(node: RealNode, release: Release): Promise<() => Promise<readonly object[]>> {
+/** Writes each kind of record, and returns a function that reads them all. */
+async function writeSample(node: RealNode): Promise<() => Promise<readonly object[]>> {
   const client = retryingClient(node);
   const named = (name: string, bucket = 'default') => ({ bucket, key: Buffer.from(name) });
   const grouped = { group: Buffer.from('customer'), groupKey: Buffer.from('order') };
-  const keys = [
-    named('siblings'),
-    named('deleted'),
-    ...(release === '0.1.0' ? [] : [named('seat', 'locks'), grouped]),
-  ];
+  const keys = [named('siblings'), named('deleted'), named('seat', 'locks'), grouped];
   for (const key of keys) await client.put({ key, value: { data: Buffer.from('small') } });
   await client.delete({ key: named('deleted') });
   await client.put({
@@ -160,9 +153,7 @@ async function writeSample(node: RealNode, release: Release): Promise<() => Prom
     value: { data: Buffer.alloc(20_000, 'large') },
     causality: { $case: 'blind', value: BlindWrite.BLIND_WRITE_ADD_SIBLING },
   });
-  if (release !== '0.1.0') {
-    keys.push(named('counter'));
-    await client.update({ key: named('counter'), changes: [{ change: { $case: 'count', value: '7' } }] });
-  }
+  keys.push(named('counter'));
+  await client.update({ key: named('counter'), changes: [{ change: { $case: 'count', value: '7' } }] });
   return () => Promise.all(keys.map(async (key) => ({ ...(await client.get({ key })), report: undefined })));
 }

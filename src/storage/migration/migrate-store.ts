@@ -4,7 +4,7 @@
  */
 
 import { hasState } from '../../core/causality/record-codec.ts';
-import { baseFormat } from '../../core/format-numbers.ts';
+import { baseFormat, firstFormat } from '../../core/format-numbers.ts';
 import { storeOf } from '../../core/identity.ts';
 import { isLinearizableRecord } from '../../core/linearizable/linearizable-record-codec.ts';
 import { crc32 } from '../../env/crc32.ts';
@@ -40,7 +40,7 @@ const crdtFormat = 5;
 const valueFilesFormat = 9;
 const allRecords = { from: Uint8Array.of(0x01), to: Uint8Array.of(0x02) };
 
-/** Returns true if it has changed the store's format. Rejects with EngineError, IdentityError or the signal's reason. */
+/** Returns true if it has migrated a store that has served. Rejects with EngineError, IdentityError or the signal's reason. */
 export async function migrateStore(engine: StorageEngine, options: MigrationOptions): Promise<boolean> {
   if ((readNumber(engine, 'format') ?? 0) > baseFormat) return false;
   // The engine reports a dropped tail only once, and this start may not get as far as opening the identity.
@@ -62,7 +62,7 @@ export async function migrateStore(engine: StorageEngine, options: MigrationOpti
       operations.push(putEntry(name, baseFormat));
   }
   if (operations.length > 0) await engine.write(operations, { sync: true });
-  return isOld;
+  return isOld && stored.highWaterMicros > 0;
 }
 
 /** Returns the identity of a store that may be migrated, or `undefined` if the store is empty. It only reads, and rejects like `migrateStore`. */
@@ -70,9 +70,9 @@ export async function checkStore(
   engine: StorageEngine,
   options: PeerCheckOptions,
 ): Promise<StoredIdentity | undefined> {
+  // A cluster in the base format already rejects the releases that can't read it. A new store checks its peers when it meets them.
+  const allowsUnknown = sharedFormatOf(engine) >= baseFormat || (await isNew(engine));
   const requireUpgradedPeers = (): void => {
-    // A cluster in the base format already rejects the releases that can't read it, and a store that has never served is like a new one.
-    const allowsUnknown = sharedFormatOf(engine) >= baseFormat || readNumber(engine, 'high-water') === 0;
     if (options.offlineUpgrade !== true) checkPeers(engine, options, allowsUnknown);
   };
   const stored = await readIdentity({ engine, crc32 }, options).catch((error: unknown) => {
@@ -88,10 +88,20 @@ export async function checkStore(
   return stored;
 }
 
-/** Releases 0.7.0 and 0.8.0 have the base format too. Unlike this release, they never store it without `shared-format`. */
+/** Returns true if the store has never served, or if this release has left it empty while it looked for a cluster (node/enter-cluster.ts). */
+async function isNew(engine: StorageEngine): Promise<boolean> {
+  if (readNumber(engine, 'high-water') === 0) return true;
+  return readNumber(engine, 'written-format') === firstFormat && !(await hasRecordsOrHints(engine));
+}
+
+/**
+ * Releases 0.7.0 and 0.8.0 have the base format too. Unlike this release, they never store it without `shared-format`.
+ * An empty store returns to format 1 while it looks for its cluster, and one of those releases may then take it over.
+ */
 function isMigrated(engine: StorageEngine): boolean {
-  if (readEntry(engine, 'migrated') !== undefined) return true;
-  return readNumber(engine, 'format') === baseFormat && readEntry(engine, 'shared-format') === undefined;
+  if (readNumber(engine, 'format') !== baseFormat || readNumber(engine, 'written-format') !== baseFormat)
+    return false;
+  return readEntry(engine, 'migrated') !== undefined || readEntry(engine, 'shared-format') === undefined;
 }
 
 /** Returns the newest format that the store's records may be in. The `format` entry also covers changes that only concern the directory. */

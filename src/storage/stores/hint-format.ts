@@ -33,8 +33,6 @@ export interface HintOrder {
 export const hintPrefix = 0x02;
 const orderPrefix = 0x03;
 const format = 2;
-/** The original hint format: a bare record, which starts with its own format byte. */
-const bareRecordFormat = 1;
 const flagCounted = 1;
 const flagMadeHere = 2;
 const flagUnsent = 4;
@@ -109,16 +107,6 @@ export function encodeHint(hint: StoredHint): Uint8Array {
 
 /** Decodes a verified payload, or returns `undefined` if it is not a hint. The record aliases the payload. */
 export function decodeHint(payload: Uint8Array): StoredHint | undefined {
-  if (payload[0] === bareRecordFormat) {
-    return {
-      record: payload,
-      keptAtMicros: 0,
-      receiverMark: 0,
-      counted: true,
-      madeHere: true,
-      unsent: false,
-    };
-  }
   if (payload[0] !== format || payload.length < headerLength) return undefined;
   const flags = payload[1] as number;
   return {

@@ -256,25 +256,6 @@ test('drops a corrupt hint instead of replaying it', async () => {
   expect((await open()).targets()).toEqual(hints.targets());
 });
 
-test('indexes hints in the original format and lists them first', async () => {
-  const key = Buffer.from('\x02\x02n2old', 'latin1');
-  await engine.write([{ kind: 'put', key, value: sealValue(crc32, key, encoded(1)) }], { sync: true });
-  hints = await open();
-  await add(n2, 'new', encoded(1));
-  expect(hints.get(n2, bytes('old'))).toEqual({
-    record: encoded(1),
-    keptAtMicros: 0,
-    receiverMark: 0,
-    counted: true,
-    madeHere: true,
-    unsent: false,
-  });
-  expect(await list(n2, 10)).toEqual(['old', 'new']);
-  await add(n2, 'old', encoded(2));
-  expect(writes(n2, 'old')).toBe('1:1 2:1');
-  expect(await list(n2, 10)).toEqual(['old', 'new']);
-});
-
 test('removes an orphaned index entry when it is read', async () => {
   await add(n2, 'a', encoded(1));
   await add(n2, 'b', encoded(1));

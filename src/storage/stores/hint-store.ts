@@ -309,7 +309,7 @@ export class HintStore {
       }
       await pause();
     }
-    // The index can be wrong if an earlier build wrote the hints, or if it is corrupt. A power failure can also lose an unsynced
+    // The index can be wrong if it is corrupt. A power failure can also lose an unsynced
     // index entry but keep a later, synced update to the hint. Comparing counts is not enough, because an orphaned entry could mask
     // a missing one.
     for (const [target, difference] of differences) {

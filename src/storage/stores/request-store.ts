@@ -1,6 +1,6 @@
 /**
  * This store's request history for linearizable keys (core/linearizable/request-history.ts). Entries are written to the current
- * generation and read from the last two, so old entries can be deleted without an index. Earlier releases ignore these entries.
+ * generation and read from the last two, so old entries can be deleted without an index.
  *
  * The layout must not change. A "key" is the bucket name, 0x00, the partition (4 bytes) and the record key's digest (8 bytes).
  *

@@ -2,7 +2,7 @@
  * The tombstone index, which records when each tombstone or expiring record arrived. Arrival times are measured in this store's
  * total uptime. The index also tracks garbage collection for each partition. These formats must not change:
  *   0x05, partition (2 bytes, big-endian), record key -> arrival time (8 bytes), record digest (8 bytes)
- *   0x06, partition -> watermark below which hints are rejected (8 bytes), `diedMicros` (8 bytes, absent before 0.1.0)
+ *   0x06, partition -> watermark below which hints are rejected (8 bytes), `diedMicros` (8 bytes, optional)
  *
  * An index entry is queued before its record. However, the two may be written to different log files, so a power failure can lose
  * either one and keep the other. An entry is ignored unless its digest matches the record. This prevents a new tombstone from
