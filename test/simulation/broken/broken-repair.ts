@@ -311,7 +311,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
     patches: [
       {
         file: 'src/peer-link/state-fields.ts',
-        was: '{ state: StateNumber.PARTITION_STATE_REBUILDING, isRebuilding: true, mayLackWrites: true }',
+        was: '{ state: StateNumber.PARTITION_STATE_REBUILDING }',
         becomes: '{}',
       },
     ],
