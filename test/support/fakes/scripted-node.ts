@@ -257,7 +257,7 @@ class ScriptedNode {
           tokens: [],
           ownedFraction: 0.5,
           clockSkew: { seconds: 0, nanos: 3_000_000 },
-          version: '0.1.0',
+          version: '0.9.0',
           upSince: undefined,
           weight: 1,
           peerAddress: '',
