@@ -71,6 +71,8 @@ export interface TableCompaction {
 
 export interface StorageEngine {
   readonly kind: EngineKind;
+  /** True if the directory must be migrated before it can be written. Only its identity can be read until then. */
+  readonly isReadOnly?: boolean;
   /** Resolves if the engine stops, for example because it found a corrupt table. Absent if only a write can stop the engine. */
   readonly failed?: Promise<EngineError> | undefined;
   /** Absent if the engine has no directory. */

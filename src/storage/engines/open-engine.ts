@@ -5,7 +5,7 @@ import { createRocksDirectory, finishSwitch, usesLevelDb, usesRocksDb } from '..
 import { loadRocksDb } from './load-rocksdb.ts';
 import { openMemoryEngine } from './memory.ts';
 
-/** A directory that still uses LevelDB is opened read-only, for callers that need its identity. `openDataStore` migrates it first. */
+/** A directory that still uses LevelDB is opened read-only, until `openDataStore` migrates it. */
 export const openEngine: OpenEngine = async (options): Promise<StorageEngine> => {
   const { kind, path } = options;
   if (kind === 'memory') return openMemoryEngine();

@@ -7,7 +7,6 @@ import { type NodeId, nodeId, replicaId } from '../../core/identity.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import type { StorageEngine } from '../engine.ts';
 import { openMemoryEngine } from '../engines/memory.ts';
-import { sealValue } from '../value-envelope.ts';
 import { type HintOrder, orderKeyOf } from './hint-format.ts';
 import type { HintOutcome } from './hint-store.ts';
 import { type HintKeeping, type HintStore, openHintStore } from './hint-store.ts';

@@ -48,6 +48,7 @@ export async function openLevelDbSource(path: string): Promise<LevelDbSource | u
 /** A read-only engine. It gets only identity entries, and iterates only forward, always from the start of its files. */
 export class LevelDbSource implements StorageEngine {
   readonly kind = 'lsm';
+  readonly isReadOnly = true;
   readonly tailDropped: boolean;
   readonly #folder: string;
   readonly #files: LevelDbFiles;
