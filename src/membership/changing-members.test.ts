@@ -53,7 +53,12 @@ class World {
   async start(
     id: NodeId,
     members: readonly NodeId[],
-    options: { readonly mapVersion?: number; readonly port?: number; readonly watchedMax?: number } = {},
+    options: {
+      readonly mapVersion?: number;
+      readonly port?: number;
+      readonly watchedMax?: number;
+      readonly announces?: boolean;
+    } = {},
   ): Promise<TestNode> {
     const { env } = this;
     const { port, watchedMax = 32 } = options;
@@ -84,7 +89,8 @@ class World {
             replicaId: Number(id.slice(1)),
             configuration: '{}',
             generation,
-            address: encodeAddress(layout.self),
+            // These stores have no address history, so a node that announces a second address would count as a copy.
+            address: options.announces ? encodeAddress(layout.self) : '',
           }),
         layout,
         onNewerMap: () => {},
@@ -264,10 +270,10 @@ test('a member that has moved is reached at its new address', async () => {
   expect(first.dialled).toEqual([]);
 });
 
-test('a member with a new address is found without a new map', async () => {
+test('a member that announces a new address is found without a new map', async () => {
   const world = new World();
   const first = await world.start(n1, [n1, n2]);
-  await world.start(n2, [n1, n2], { port: 7600 });
+  await world.start(n2, [n1, n2], { port: 7600, announces: true });
   world.env.advance(5_000);
   expect(world.call(first.peers.link(n2))).toEqual(responded);
 });

@@ -137,6 +137,7 @@ test('an empty node never expels a member that is too old, whether it is up or d
   await start(thisRelease, 'n1');
   expect(String(cluster.node('n1').process.failures)).toContain('n3 runs release 0.1.0');
 
+  await cluster.kill('n1');
   await cluster.stop('n3');
   cluster.node('n1').start();
   await cluster.advance(20_000);
