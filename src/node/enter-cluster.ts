@@ -1,12 +1,11 @@
 /** Makes sure that a store belongs to a cluster before the node is built on it. */
 
-import { type ClusterMap, encodeMap, type MapMember, memberIdsOf } from '../core/cluster-map/cluster-map.ts';
+import { type ClusterMap, encodeMap, memberIdsOf } from '../core/cluster-map/cluster-map.ts';
 import { areForeign } from '../core/cluster-uid.ts';
 import { baseFormat, firstFormat, newestFormat } from '../core/format-numbers.ts';
 import { isOneMachine } from '../core/layout/machines.ts';
 import { sleep } from '../env/async.ts';
-import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
-import { identify } from '../peer-link/identify.ts';
+import { identifyMember } from '../peer-link/identify.ts';
 import { checkEntry } from '../previous-release/entry-check.ts';
 import { ClusterSearch } from '../reconfiguration/founding/cluster-search.ts';
 import { IdentityError } from '../storage/stores/identity-format.ts';
@@ -75,11 +74,9 @@ async function waitForEntry(
 ): Promise<void> {
   const { env, layout, log } = foundation;
   const dialing = { network: peerNetworkOf(foundation, overrides), timers: env.timers };
-  const helloOf = ({ id: node, host, peerPort: port }: MapMember): Promise<Hello | undefined> =>
-    new Promise((resolve) => identify(dialing, { host, port, node }, resolve));
   for (let logged = ''; ; await sleep(env.timers, entryPauseMs, signal)) {
     signal.throwIfAborted();
-    const check = await checkEntry(map, layout.self, helloOf);
+    const check = await checkEntry(map, layout.self, (member) => identifyMember(dialing, member));
     if (check.kind === 'enter') return;
     if (check.kind === 'reject') throw new IdentityError('older-member', check.reason);
     onWaiting(check.reason);

@@ -1,5 +1,6 @@
 /** Identifies the node that listens at an address. */
 
+import type { MapMember } from '../core/cluster-map/cluster-map.ts';
 import type { Timer, Timers } from '../env/env.ts';
 import type { FrameStream, Network, PeerChannel } from '../env/network.ts';
 import { HeartbeatRequest, HeartbeatResponse, type Hello } from '../gen/kindred/peer/v1/peer.ts';
@@ -42,6 +43,14 @@ export function identify(
   stream.onClose(() => end());
   stream.send(HeartbeatRequest.encode(HeartbeatRequest.fromPartial({})).finish());
   return cancel;
+}
+
+/** Like `identify`, but for a member, and without cancellation. */
+export function identifyMember(
+  dialing: Parameters<typeof identify>[0],
+  { id: node, host, peerPort: port }: Pick<MapMember, 'id' | 'host' | 'peerPort'>,
+): Promise<Hello | undefined> {
+  return new Promise((resolve) => identify(dialing, { host, port, node }, resolve));
 }
 
 /** Responds to `identify` for a node that belongs to no cluster yet, and closes every other stream. */

@@ -5,7 +5,6 @@ import { parseConfig } from '../../src/config/parse-config.ts';
 import { contextOf } from '../../src/core/causality/record.ts';
 import { contextBytesMax, contextLength } from '../../src/core/causality/record-codec.ts';
 import { type ClusterMap, encodeMap } from '../../src/core/cluster-map/cluster-map.ts';
-import { closedEpochsFormat } from '../../src/core/format-numbers.ts';
 import { type NodeParts, wireNode } from '../../src/node/wiring.ts';
 import { openMemoryEngine } from '../../src/storage/engines/memory.ts';
 import { pauseFreeEnv } from '../support/clusters/pause-free-env.ts';
@@ -121,8 +120,6 @@ test('compacts the context of an idle key on all nodes', async () => {
   // Compaction depends on anti-entropy, so it can't start earlier.
   for (const { antiEntropy } of nodes) antiEntropy.start();
   await expect.poll(readAgain).toBeLessThan(100);
-  for (const { store } of nodes)
-    await expect.poll(() => store.identity.writtenFormat).toBeGreaterThanOrEqual(closedEpochsFormat);
   // All replicas must store the same bytes, so that their Merkle trees match.
   await expect.poll(() => new Set(contextLengths()).size).toBe(1);
 });

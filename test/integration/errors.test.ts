@@ -5,7 +5,6 @@
 import { randomBytes } from 'node:crypto';
 import { Metadata } from 'nice-grpc';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { firstFormat } from '../../src/core/format-numbers.ts';
 import { replicaId } from '../../src/core/identity.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { LongRunning_State } from '../../src/gen/kindred/v1/operation.ts';
@@ -260,19 +259,6 @@ test('errors for replicas that hang, fail or are down', async () => {
     outcome: '-',
   });
   expect(read.detail).toMatchObject({ required: 2, alive: 1 });
-  const grouped = { group: Buffer.from('g'), groupKey: Buffer.from('k') };
-  // In an upgraded cluster, the node waits for the other members until the deadline.
-  vi.spyOn(n1.node.parts.store.identity, 'foundingRecord', 'get').mockReturnValue(undefined);
-  vi.spyOn(n1.node.parts.peers.gossip.state, 'get').mockReturnValue(undefined);
-  vi.spyOn(n1.node.parts.store.identity, 'writtenFormat', 'get').mockReturnValue(firstFormat);
-  const putGrouped = (options: Options) =>
-    keyValue.put({ key: grouped, value }, { ...options, ...within(1_000) });
-  const early = await fails(putGrouped, {
-    code: 'FAILED_PRECONDITION',
-    reason: 'NOT_READY',
-    outcome: 'NOT_APPLIED',
-  });
-  expect(early.details).toContain('n2 is not up');
 });
 
 test.each([

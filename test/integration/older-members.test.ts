@@ -111,10 +111,6 @@ test('a new node is added only after the members run the previous release', asyn
   await using cluster = await startOldCluster();
   const first = cluster.node(0);
   const joining = await cluster.join(first);
-  await until(async () => {
-    const { plan } = await first.admin.planChange({ add: [joining.id] });
-    return (await first.admin.applyChange({ planId: `${plan?.id}` })).mapNumber > 0;
-  }, 120_000);
   await expectRefusal(joining, emptyAdvice);
 
   for (const node of cluster.others(joining)) {
@@ -124,6 +120,10 @@ test('a new node is added only after the members run the previous release', asyn
     await node.ready();
   }
   joining.start();
+  await until(async () => {
+    const { plan } = await first.admin.planChange({ add: [joining.id] });
+    return (await first.admin.applyChange({ planId: `${plan?.id}` })).mapNumber > 0;
+  }, 120_000);
   await until(
     async () => (await first.clusterStatus()).change?.state === ClusterChange_State.STATE_DONE,
     120_000,

@@ -6,13 +6,16 @@
 import { type ClusterMap, decodeMap, type MapMember, membersOf } from '../../core/cluster-map/cluster-map.ts';
 import { shardsProblem } from '../../core/cluster-map/shards.ts';
 import { areForeign, decodeFoundingRecord, type FoundingRecord } from '../../core/cluster-uid.ts';
+import { newestFormat } from '../../core/format-numbers.ts';
 import { hostPort } from '../../core/host-port.ts';
 import { machineOf } from '../../core/layout/machines.ts';
 import type { Env } from '../../env/env.ts';
 import type { FrameStream, Network } from '../../env/network.ts';
 import { WaitRequest, WaitResponse } from '../../gen/kindred/peer/v1/peer.ts';
-import { identify } from '../../peer-link/identify.ts';
+import { identify, identifyMember } from '../../peer-link/identify.ts';
 import type { PeerAddress } from '../../peer-link/peer-sockets.ts';
+import { checkEntry } from '../../previous-release/entry-check.ts';
+import { IdentityError } from '../../storage/stores/identity-format.ts';
 
 /** Thrown if the node can't join with its current configuration or data. */
 export class JoinError extends Error {
@@ -50,7 +53,7 @@ export interface Membership {
 
 const redialMs = 1_000;
 
-/** Resolves with a map that includes this node. Rejects with JoinError, or with JoinAbortedError when `givenUp` resolves. */
+/** Resolves with a map that includes this node. Rejects with JoinError or IdentityError, or with JoinAbortedError once `givenUp` resolves. */
 export async function waitToJoin(
   dependencies: { readonly env: Env; readonly network: Network },
   options: WaitToJoinOptions,
@@ -155,6 +158,7 @@ class WaitToJoin {
         return;
       }
       if (isFirst) onWaiting(map);
+      if (isFirst && record?.format !== newestFormat) void this.#checkReleases(map);
       // Register with every member, so that an operator can use any of them to add this node.
       for (const { host, peerPort } of members) this.#dial({ host, port: peerPort });
     } else if (member.region !== undefined && (self.region ?? member.region) !== member.region) {
@@ -164,6 +168,13 @@ class WaitToJoin {
     else if (isFirst) this.#takeOver(member, map);
     // While this node waited, the cluster added another node with the same name.
     else if (this.#cancelProbe === undefined) this.#found.reject(nameTaken(member));
+  }
+
+  /** The node would be rejected after it was added, and the change would then wait for it. */
+  async #checkReleases(map: ClusterMap): Promise<void> {
+    const dialing = { network: this.#deps.network, timers: this.#deps.env.timers };
+    const check = await checkEntry(map, this.#options.self, (member) => identifyMember(dialing, member));
+    if (check.kind === 'reject') this.#found.reject(new IdentityError('older-member', check.reason));
   }
 
   /**

@@ -12,7 +12,7 @@ import type { BackgroundService } from '../../env/background-service.ts';
 import type { Timers } from '../../env/env.ts';
 import type { FrameStream, Network } from '../../env/network.ts';
 import { type FoundingVote, WaitRequest, WaitResponse } from '../../gen/kindred/peer/v1/peer.ts';
-import { identify } from '../../peer-link/identify.ts';
+import { identifyMember } from '../../peer-link/identify.ts';
 import { isTooOld, tooOldText } from '../../previous-release/oldest-peer.ts';
 import type { UidUpgrade } from '../founding/uid-upgrade.ts';
 
@@ -62,7 +62,9 @@ export class WaitingNodes implements BackgroundService {
   /** Dials these waiting machines, and describes an address that doesn't lead to its node. A change would wait for that node forever. */
   async addressProblem(machines: readonly string[]): Promise<string | undefined> {
     const nodes = this.list.filter((node) => node.listens === true && machines.includes(machineOf(node)));
-    const found = await Promise.all(nodes.map((node) => this.#nodeAt(node)));
+    const found = await Promise.all(
+      nodes.map(async (node) => (await identifyMember(this.#dialing, node))?.nodeId),
+    );
     const index = nodes.findIndex(({ id }, at) => found[at] !== id);
     const node = nodes[index];
     if (node === undefined) return undefined;
@@ -126,12 +128,6 @@ export class WaitingNodes implements BackgroundService {
     if (machine === undefined ? shards > 0 : !isShard(machine))
       return `${JSON.stringify(id)} is not one of the shards of its machine`;
     return id === '' || host === '' ? 'a joining node must provide its name and host' : undefined;
-  }
-
-  #nodeAt({ id, host, peerPort: port }: WaitingNode): Promise<string | undefined> {
-    return new Promise((resolve) => {
-      identify(this.#dialing, { host, port, node: id }, (hello) => resolve(hello?.nodeId));
-    });
   }
 
   #tellMap(stream: FrameStream, vote?: FoundingVote): void {
