@@ -27,9 +27,6 @@ export const previousCommit: string = releaseCommits[previousRelease];
 /** The versions of all earlier releases, oldest first. */
 export const releases: readonly Release[] = Object.keys(releaseCommits) as Release[];
 
-/** The releases that can't open a RocksDB directory. */
-export const levelDbReleases: readonly Release[] = releases.slice(0, releases.indexOf('0.4.0'));
-
 /** Resolves a name to a commit hash. Checkouts are cached by name, and the meaning of a name such as `HEAD~1` changes. */
 export async function hashOf(name: string): Promise<string> {
   const { exitCode, output } = await runCommand('git', [
