@@ -167,8 +167,6 @@ export type Failure =
       readonly cause: 'request' | 'state' | 'unreachable';
       readonly problem: string;
     }
-  /** Some members can't store this kind of data yet. `problem` names them and includes the remedy. */
-  | { readonly kind: 'not-ready'; readonly problem: string }
   /** The client canceled, or its deadline passed before the operation started. */
   | { readonly kind: 'expired'; readonly outcome: WriteOutcome };
 

@@ -260,8 +260,6 @@ const statuses: {
     if (operation.kind === 'read') return notApplied(status.UNAVAILABLE, reason, problem);
     return { code: status.ABORTED, reason, outcome: 'unknown', message: problem };
   },
-  'not-ready': ({ problem }) =>
-    notApplied(status.FAILED_PRECONDITION, ErrorReason.ERROR_REASON_NOT_READY, problem),
   expired: (failure, operation) => ({
     code: status.DEADLINE_EXCEEDED,
     reason: ErrorReason.ERROR_REASON_QUORUM_TIMEOUT,

@@ -84,7 +84,6 @@ const failures: { readonly [K in Failure['kind']]: readonly (Failure & { readonl
   'retried-without-id': [{ kind: 'retried-without-id' }],
   'operation-unknown': [{ kind: 'operation-unknown', node: nodeId('n1') }],
   'operation-running': [{ kind: 'operation-running', problem }],
-  'not-ready': [{ kind: 'not-ready', problem }],
   'no-cluster': [{ kind: 'no-cluster', problem }],
   'time-in-doubt': [{ kind: 'time-in-doubt' }],
   'stale-map': [{ kind: 'stale-map', problem }],
@@ -218,7 +217,6 @@ test('forbids automatic retries of permanent failures', () => {
     'operation-unknown',
     'operation-running',
     'change-rejected',
-    'not-ready',
   ];
   const byKey = ['conflict', 'key-exists', 'type-mismatch', 'too-many-siblings'];
   const byCaller = ['unauthenticated', 'permission-denied'];

@@ -400,6 +400,8 @@ test('the tests above produced every error reason', () => {
   const reasons = Object.values(ErrorReason)
     // CONTENTION requires a node to lose leadership between two messages. key-coordinator.test.ts covers it.
     .filter((reason) => reason > 0 && reason !== ErrorReason.ERROR_REASON_CONTENTION)
+    // Only the HTTP API reports NOT_READY. http-startup.test.ts covers it.
+    .filter((reason) => reason !== ErrorReason.ERROR_REASON_NOT_READY)
     .map((reason) => reasonText(reason));
   expect([...produced].sort()).toEqual(reasons.sort());
 });

@@ -207,7 +207,6 @@ test.each<[string, Code, string, Partial<ErrorDetail>, RegExp | undefined]>([
   ['NOT_ENOUGH_REPLICAS', Code.UNAVAILABLE, '', { remedy: 'wait' }, /and start them$/],
   ['NOT_ENOUGH_REPLICAS', Code.UNAVAILABLE, '', { region: 'us', remedy: 'wait' }, /and start them$/],
   ['CONTEXT_NOT_REACHED', Code.UNAVAILABLE, '', {}, /^check which nodes are down/],
-  ['NOT_READY', Code.FAILED_PRECONDITION, '', {}, /up and upgraded/],
   [
     'OPERATION_RUNNING',
     Code.FAILED_PRECONDITION,

@@ -211,8 +211,6 @@ function adviceFor(failure: CallFailure, { flags, key }: FailedCommand): string 
       return `use another key, or delete this one first: ${aboutKey('delete')}`;
     case 'REQUEST_FORGOTTEN':
       return `read the key to see whether the write was applied: ${aboutKey('get')}`;
-    case 'NOT_READY':
-      return `check that all nodes are up and upgraded: ${clusterCommand(flags, 'status')}`;
     case 'OPERATION_RUNNING':
       return cancelAdvice(failure, flags);
     case 'KEY_EXISTS':
