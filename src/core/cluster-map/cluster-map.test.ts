@@ -76,7 +76,7 @@ test.each([
   ['copy', 'copy'],
   ['joint', 'both'],
   ['cleanup', 'tidy'],
-] as const)('the %s phase is encoded as in earlier releases', (step, stored) => {
+] as const)('the %s phase keeps its stored name', (step, stored) => {
   const other = map.present;
   const released = JSON.stringify({ ...map, change: { step: stored, other, without: [] } });
   const changing = { ...map, change: { step, other, without: [] } };

@@ -57,7 +57,7 @@ function releaseNames(node: TreeNode, layout: TreeLayout): void {
 
 async function drop(node: TreeNode, places: readonly RecordPlace[]): Promise<void> {
   for (const place of places) node.pending.remove(place, () => true);
-  await node.commit.flush();
+  await node.store.flush();
 }
 
 async function expectTrue(node: TreeNode): Promise<void> {
@@ -123,7 +123,7 @@ test('a bucket that is created during a rebuild gets the records that the rebuil
   const { node, layout } = await filledNode();
   const place = placeIn('early');
   await node.records.write(place.partition, place.recordKey, Buffer.from('restored'), synced);
-  const next = new TreeNode(node.engine, { layout });
+  const next = await TreeNode.load(node.engine, { layout });
   const entries = next.records.entries.bind(next.records);
   next.records.entries = async function* (partition) {
     yield* entries(partition);
@@ -131,7 +131,6 @@ test('a bucket that is created during a rebuild gets the records that the rebuil
     layout.buckets.set('early', two);
     next.trees.layoutChanged();
   };
-  await next.trees.open();
   next.trees.start();
   await expectTrue(next);
   expect(layout.buckets.has('early')).toBe(true);
@@ -184,7 +183,10 @@ test('rebuilds the trees that are saved in an unknown format', async () => {
   await node.trees.stop();
   for (const partition of everything) {
     const key = Uint8Array.of(4, 0, partition);
-    await node.commit.write({ kind: 'put', key, value: sealValue(crc32, key, Uint8Array.of(1, 0)) }, synced);
+    await node.engine.write(
+      [{ kind: 'put', key, value: sealValue(crc32, key, Uint8Array.of(1, 0)) }],
+      synced,
+    );
   }
   const next = await TreeNode.open(node.engine, { layout });
   await expectTrue(next);
