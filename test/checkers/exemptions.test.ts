@@ -14,7 +14,7 @@ function sectionAt(link: string): string | undefined {
   const anchorOf = (section: string): string =>
     section.split('\n', 1).join().toLowerCase().replaceAll(/[,']/g, '').replaceAll(' ', '-');
   return read(page)
-    .split(/^##? /m)
+    .split(/^#{1,3} /m)
     .find((section) => anchorOf(section) === anchor)
     ?.replaceAll(/\[([^\]]+)\]\([^)]+\)/g, '$1')
     .replaceAll(/\s+/g, ' ');

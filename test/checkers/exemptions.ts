@@ -85,9 +85,9 @@ export const exemptions = {
       'A node that returns to an earlier data directory can make quorum reads miss writes, until it reaches a node that saw the other directory.',
   },
   'cluster-without-uid': {
-    link: 'docs/operating/upgrading-from-0.x.md#guarantees-during-an-upgrade',
+    link: 'docs/operating/upgrading.md#limits-of-a-migrated-cluster',
     sentence:
-      "A cluster from 0.6.0 or earlier gets its UID only once every member is upgraded, and still accepts a store without a UID under a member's name.",
+      'A cluster from 0.6.0 or earlier gets its UID once every member is up.',
   },
 } as const;
 

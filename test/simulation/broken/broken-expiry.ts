@@ -74,7 +74,7 @@ export const brokenExpiry: readonly BrokenVersion[] = [
     name: 'retry-describes-itself',
     bug: 'A retry that finds too few replicas reports that its write was not applied, although its first attempt was stored.',
     repeats: 'Release 0.7.0',
-    profile: 'partition',
+    profile: 'crash',
     patches: [
       {
         file: 'src/key-value/operation.ts',
