@@ -9,7 +9,7 @@ import { linearizableKeys } from '../checkers/linearizable-keys.ts';
 import { type RestingNode, resourcesAtRest } from '../checkers/resources-at-rest.ts';
 import { clusterId, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
-import { type Profile, WorkloadClient, type WorkloadClientDependencies } from '../workload/client.ts';
+import { WorkloadClient, type WorkloadClientDependencies, type WorkloadPlan } from '../workload/client.ts';
 import type { ClientTransport } from '../workload/client-transport.ts';
 import { finalReads } from '../workload/final-reads.ts';
 import { GrpcTransport } from '../workload/grpc-transport.ts';
@@ -109,8 +109,8 @@ export class ChaosLoad {
     return this.#recorder.keys().length;
   }
 
-  /** Waits for the previous round's clients to finish, then starts new ones, except those with a profile in `without`. */
-  async startRound(round: number, without: readonly Profile[] = []): Promise<void> {
+  /** Waits for the previous round's clients to finish, then starts new ones. */
+  async startRound(round: number, overrides: Pick<WorkloadPlan, 'avoidsTouches'> = {}): Promise<void> {
     await this.stop();
     // Share connections. Otherwise a node failure would cause a reconnect storm that slows down the node's restart.
     const sets = Array.from({ length: connectionSets }, () => this.#connections());
@@ -124,8 +124,10 @@ export class ChaosLoad {
     const plans = [
       ...roundClients(round, random, pauseMs),
       ...(linearizable ? linearizers(round, random) : []),
-    ].filter(({ profile }) => !without.includes(profile));
-    this.#clients = plans.map((plan, index) => new WorkloadClient(plan, dependencies(index)));
+    ];
+    this.#clients = plans.map(
+      (plan, index) => new WorkloadClient({ ...plan, ...overrides }, dependencies(index)),
+    );
     this.#running = Promise.all(this.#clients.map((client) => client.run().catch(this.#noteSenseless)));
   }
 

@@ -75,8 +75,8 @@ async function upgradeFrom(founder: Release, options: CampaignOptions): Promise<
   // With one member down, each restart costs some keys their quorum, so the application starts only afterward.
   const hasMemberDown = nodes >= 5;
   await using early = hasMemberDown ? undefined : startApplication();
-  // Below format 14, the previous release copies the value in a touch, which can undo a put. These profiles send touches.
-  await load.startRound(1, isNew ? [] : ['expirer', 'mixed', 'streamer']);
+  // Below format 14, the previous release copies the value in a touch, which can undo a put.
+  await load.startRound(1, { avoidsTouches: !isNew });
   await using transactions = isNew ? await startTransactions(cluster, options) : undefined;
   if (isNew) await changeWeight(cluster.node(0), 2);
   await early?.progress();
