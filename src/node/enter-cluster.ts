@@ -1,10 +1,18 @@
 /** Makes sure that a store belongs to a cluster before the node is built on it. */
 
-import { type ClusterMap, encodeMap, memberIdsOf } from '../core/cluster-map/cluster-map.ts';
+import {
+  type ClusterMap,
+  encodeMap,
+  type MapMember,
+  memberIdsOf,
+  membersOf,
+} from '../core/cluster-map/cluster-map.ts';
+import { isSameAddress } from '../core/cluster-map/member-address.ts';
 import { areForeign } from '../core/cluster-uid.ts';
 import { baseFormat, firstFormat, newestFormat } from '../core/format-numbers.ts';
 import { isOneMachine } from '../core/layout/machines.ts';
 import { sleep } from '../env/async.ts';
+import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import { identifyMember } from '../peer-link/identify.ts';
 import { checkEntry } from '../previous-release/entry-check.ts';
 import { ClusterSearch } from '../reconfiguration/founding/cluster-search.ts';
@@ -74,9 +82,18 @@ async function waitForEntry(
 ): Promise<void> {
   const { env, layout, log } = foundation;
   const dialing = { network: peerNetworkOf(foundation, overrides), timers: env.timers };
+  // A map keeps the address that a member had when it was added, so the configuration may know a newer one.
+  const identify = async (member: MapMember): Promise<Hello | undefined> => {
+    const configured = membersOf(layout.map).find(({ id }) => id === member.id);
+    if (configured !== undefined && !isSameAddress(configured, member)) {
+      const hello = await identifyMember(dialing, configured);
+      if (hello?.clusterId === map.clusterId) return hello;
+    }
+    return await identifyMember(dialing, member);
+  };
   for (let logged = ''; ; await sleep(env.timers, entryPauseMs, signal)) {
     signal.throwIfAborted();
-    const check = await checkEntry(map, layout.self, (member) => identifyMember(dialing, member));
+    const check = await checkEntry(map, layout.self, identify);
     if (check.kind === 'enter') return;
     if (check.kind === 'reject') throw new IdentityError('older-member', check.reason);
     onWaiting(check.reason);

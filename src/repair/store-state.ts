@@ -58,7 +58,7 @@ export class StoreState implements PartitionStates {
   readonly #deps: StoreStateDependencies;
   readonly #options: StoreStateOptions;
   #isComplete: boolean;
-  /** `denied` means that a member with a complete store knows of none. */
+  /** `denied` means that a member knows of none. */
   #predecessor: 'unknown' | 'denied' | 'known' = 'unknown';
   readonly #reports = new Map<NodeId, MemberReport>();
   /** The successful exchanges under the current placement, by owner class and peer. */
@@ -164,7 +164,8 @@ export class StoreState implements PartitionStates {
     if (this.#predecessor === 'known') this.update();
     else if (report.knowsPredecessor) this.#startRebuild();
     else {
-      if (report.isComplete) this.#predecessor = 'denied';
+      // A cluster without a founding record may have no complete store, so its stores have to vouch for each other.
+      if (report.isComplete || this.#deps.identity.foundingRecord === undefined) this.#predecessor = 'denied';
       this.update();
     }
   }

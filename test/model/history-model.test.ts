@@ -11,13 +11,13 @@ const foundIn: Readonly<Record<string, number>> = {
   'messages-not-awaited': 125,
   'hints-not-awaited': 11,
   'own-hints-not-awaited': 1_540,
-  'old-comparisons-count': 241,
-  'compared-once': 7_454,
-  'compared-with-one': 45,
-  'epochs-noted-after-the-wait': 53,
+  'old-comparisons-count': 2_613,
+  'compared-once': 3_501,
+  'compared-with-one': 11,
+  'epochs-noted-after-the-wait': 119,
   'living-store-lost': 3,
   'newest-epoch-closed': 3,
-  'entries-dropped': 216,
+  'entries-dropped': 52,
 };
 const bugRuns = 20_000;
 

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { runRecordModel, type Violation } from './record-model.ts';
 import { plantedBugs, type RecordRules, realRules } from './record-rules.ts';
 
-const runs = 2_500;
+const runs = 5_000;
 
 test(`${runs} random runs keep every guarantee`, () => {
   for (let seed = 1; seed <= runs; seed++) {

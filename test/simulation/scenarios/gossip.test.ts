@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest';
 import { softwareVersion } from '../../../src/config/software-version.ts';
+import { baseFormat } from '../../../src/core/format-numbers.ts';
+import { releaseWith } from './harness/releases.ts';
 import { partitions, SimulatedCluster } from './harness/simulated-cluster.ts';
-import { withoutFounding } from './harness/without-founding.ts';
 
 test('nodes exchange state, pick up the new generation of a restarted peer, and reject another cluster', async () => {
   const members = ['n1', 'n2', 'n3'].map((id) => ({ id, host: id, zone: `zone-${id}` }));
@@ -22,7 +23,7 @@ test('nodes exchange state, pick up the new generation of a restarted peer, and 
   await cluster.until(() => state.digestOf('n2').generation > generation && knowsLoad('n1', 'n2'));
 
   // An empty store that waits for a founding would not even start to gossip.
-  cluster.program = withoutFounding;
+  cluster.program = releaseWith(baseFormat);
   cluster.node('n3').configure({ cluster: { id: 'other', partitions } });
   cluster.node('n3').start();
   await cluster.until(() => ['n1', 'n3'].every((id) => gossipOf(id).counters.rejected > 0));

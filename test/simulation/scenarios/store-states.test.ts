@@ -6,17 +6,18 @@
 import { expect, test } from 'vitest';
 import { plan } from '../../../deploy/helm/controller/plan.ts';
 import { backupRequest } from '../../../src/backup/cluster-facts.ts';
+import { baseFormat } from '../../../src/core/format-numbers.ts';
 import { ExportedRecord } from '../../../src/gen/kindred/v1/export.ts';
 import { GetWriteOutcomeResponse_Outcome as Outcome } from '../../../src/gen/kindred/v1/kv.ts';
 import { previousRelease, releaseCommits } from '../../../tools/releases.ts';
 import { exportedValues } from '../../support/exported-values.ts';
 import { releasedProgram, thisRelease } from '../world/node-program.ts';
 import { OpenWatch, rangeOf, type WatchRequest } from './harness/open-watch.ts';
+import { releaseWith } from './harness/releases.ts';
 import { at, collect, keyOf, names, textOf, valuesOf } from './harness/requests.ts';
 import { localBucket, locks } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 import type { SimulatedNode } from './harness/simulated-node.ts';
-import { withoutFounding } from './harness/without-founding.ts';
 
 const requestId = new Uint8Array(16).fill(7);
 const coordinators = ['n1', 'n3'];
@@ -279,7 +280,7 @@ test('linearizable keys work in a new cluster as soon as any check passes', asyn
 });
 
 test('a cluster that has no voters says so, and can still be restarted', { tags: 'slow' }, async () => {
-  const cluster = new SimulatedCluster({ buckets: [locks], program: withoutFounding });
+  const cluster = new SimulatedCluster({ buckets: [locks], program: releaseWith(baseFormat) });
   for (const node of cluster.select('n1', 'n2')) node.start();
   await cluster.advance(10_000);
   cluster.program = thisRelease;
@@ -292,6 +293,8 @@ test('a cluster that has no voters says so, and can still be restarted', { tags:
       'linearizable keys are unavailable until the members have chosen their voters',
     );
   }
+  await write(cluster);
+  await expectReads(cluster, 'seen');
   await cluster.start('n3');
   await cluster.until(() => cluster.nodes.every(({ alarms }) => alarms === ''));
 });
