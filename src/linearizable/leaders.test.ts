@@ -16,7 +16,7 @@ const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve)
 async function unsettledLeader(): Promise<LeadingNode> {
   const hold = holdingOwners();
   let isSlow = true;
-  const leading = leadingNode({
+  const leading = await leadingNode({
     others: (query) => {
       const response = hold(query);
       return isSlow && query.kind === 'store' ? undefined : response;
@@ -24,10 +24,10 @@ async function unsettledLeader(): Promise<LeadingNode> {
   });
   const recordKey = recordKeyOf('locks', Uint8Array.of(1));
   const failed = expect(
-    leading.coordinator.execute({ ...put, recordKey, deadlineMs: 100 }),
+    leading.keyCoordinator.execute({ ...put, recordKey, deadlineMs: 100 }),
   ).rejects.toThrow();
   await tick();
-  leading.env.advance(100);
+  leading.time.advance(100);
   await failed;
   isSlow = false;
   expect(leading.leaders.keysBusy).toBe(1);
@@ -35,8 +35,8 @@ async function unsettledLeader(): Promise<LeadingNode> {
 }
 
 test('a leader eventually stops tracking a key whose write timed out', async () => {
-  const { leaders, env, ends } = await unsettledLeader();
-  env.advance(60_000);
+  const { leaders, time, ends } = await unsettledLeader();
+  time.advance(60_000);
   await tick();
   expect(leaders.keysBusy).toBe(0);
   expect(ends).toEqual([]);
@@ -52,20 +52,20 @@ test('a term ends if it tracks a key of a deleted bucket, whose name may be reus
 
 test('a leader does not step down while it waits only for its slowest acceptor', async () => {
   let asked = 0;
-  const { coordinator, env, ends } = leadingNode({
+  const { keyCoordinator, time, ends } = await leadingNode({
     // Only one of the two peers responds to the `compare` query.
     others: ({ kind }) => (kind === 'show' && ++asked % 2 === 0 ? undefined : done),
   });
-  await coordinator.execute(put);
+  await keyCoordinator.execute(put);
   asked = 0;
-  const tended = coordinator.repairHere(
-    coordinator.keyOf(put.recordKey, stableOwnerClass(3)),
+  const tended = keyCoordinator.repairHere(
+    keyCoordinator.keyOf(put.recordKey, stableOwnerClass(3)),
     0,
     repairRecord,
     5_000,
   );
   await tick();
-  env.advance(5_000);
+  time.advance(5_000);
   await tended;
   expect(ends).toEqual([]);
 });

@@ -7,13 +7,13 @@ import { encodeLinearizableRecord } from '../core/linearizable/linearizable-reco
 import { readRequest } from './core/key-request.ts';
 
 /** Starts 40 reads of a value. The node's own store responds at once, and its peer responds when `respond` is called. */
-function startReads(valueBytes: number, isOneOfMany: boolean) {
+async function startReads(valueBytes: number, isOneOfMany: boolean) {
   const stamp = stampOf(1, 1);
   const value = new Uint8Array(valueBytes);
   const record = encodeLinearizableRecord({ ...absentSince(0), stamp, revision: stamp, value }, crc32);
   const responses: (() => void)[] = [];
   let loads = 0;
-  const { coordinator, env } = leadingNode({
+  const { keyCoordinator, time } = await leadingNode({
     own: () => {
       loads++;
       return { kind: 'done', stamp, floor: 0, record };
@@ -22,19 +22,18 @@ function startReads(valueBytes: number, isOneOfMany: boolean) {
     deliver: (response) => responses.push(response),
   });
   const read = { ...putOperation, request: readRequest, isOneOfMany };
-  const results = Promise.allSettled(Array.from({ length: 40 }, () => coordinator.execute(read)));
+  const results = Promise.allSettled(Array.from({ length: 40 }, () => keyCoordinator.execute(read)));
   const respond = async (): Promise<void> => {
     for (const response of responses.splice(0)) response();
     await new Promise((resolve) => setImmediate(resolve));
-    env.settle();
   };
   const successes = async (): Promise<number> =>
     (await results).filter(({ status }) => status === 'fulfilled').length;
-  return { env, loads: () => loads, respond, successes };
+  return { time, loads: () => loads, respond, successes };
 }
 
 test('calls with many keys hold about 16 MiB of records at a time', async () => {
-  const { loads, respond, successes } = startReads(2 ** 20, true);
+  const { loads, respond, successes } = await startReads(2 ** 20, true);
   for (const expected of [16, 32, 40]) {
     expect(loads()).toBe(expected);
     await respond();
@@ -43,12 +42,14 @@ test('calls with many keys hold about 16 MiB of records at a time', async () => 
 });
 
 test('a read that has waited until its deadline loads nothing', async () => {
-  const { env, loads, respond, successes } = startReads(2 ** 20, true);
-  env.stall(putOperation.deadlineMs);
+  const { time, loads, respond, successes } = await startReads(2 ** 20, true);
+  time.stall(putOperation.deadlineMs);
   await respond();
   expect([await successes(), loads()]).toEqual([16, 16]);
 });
 
-test('small records and single reads never wait', () => {
-  expect([startReads(1_000, true).loads(), startReads(2 ** 20, false).loads()]).toEqual([40, 40]);
+test('small records and single reads never wait', async () => {
+  expect([(await startReads(1_000, true)).loads(), (await startReads(2 ** 20, false)).loads()]).toEqual([
+    40, 40,
+  ]);
 });

@@ -9,7 +9,11 @@ import type { Attempt, ReadAttempt, WriteAttempt } from '../checkers/history.ts'
 import { clockCovers } from '../checkers/history.ts';
 import type { ClientPlan, ClientProfile, KeyName } from '../simulation/plan/seed-plan.ts';
 import { FakeEnv } from '../support/fakes/fake-env.ts';
-import { InProcessStore, InProcessTransport } from '../support/fakes/in-process-transport.ts';
+import {
+  type InProcessStore,
+  InProcessTransport,
+  inProcessStore,
+} from '../support/fakes/in-process-transport.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { WorkloadClient } from './client.ts';
 import { finalReads } from './final-reads.ts';
@@ -66,7 +70,7 @@ async function settled(env: FakeEnv, over: Promise<unknown>, withinMs = 2_000_00
 async function run(plans: readonly ClientPlan[], lossPercent = 4): Promise<Run> {
   const env = new FakeEnv();
   const options = { clusterId: 'test', buckets: buckets(), lossPercent };
-  const store = new InProcessStore(env, new SeededRandom(7), options);
+  const store = await inProcessStore(env, new SeededRandom(7), options);
   const made = new Map<string, string | undefined>();
   const write = store.coordination.write.bind(store.coordination);
   store.coordination.write = async (operation: WriteOperation) => {
@@ -293,6 +297,20 @@ test('many clients on shared keys keep few siblings and use all levels and durab
   expect(share(writes, ({ outcome }) => outcome.kind === 'done')).toBeGreaterThan(0.75);
 });
 
+test('a client that avoids touches sends none', async () => {
+  const done = await run(everybody.map((plan) => ({ ...plan, avoidsTouches: true })));
+  expectTruth(done);
+  expect(new Set(done.writes.map(({ action }) => action))).toEqual(new Set(['put', 'delete']));
+});
+
+test('most retries are marked, but no first attempt is', async () => {
+  const { writes } = await run([planOf('retrier')]);
+  const retries = writes.filter(({ id, write }) => id !== write);
+  expect(share(retries, ({ isRetry }) => isRetry === true)).toBeGreaterThan(0.5);
+  expect(retries.filter(({ isRetry }) => isRetry !== true)).not.toEqual([]);
+  expect(writes.filter(({ id, write, isRetry }) => id === write && isRetry === true)).toEqual([]);
+});
+
 test('the same seeds and responses give the same history', async () => {
   const [first, second] = [await run(everybody), await run(everybody)];
   expect(second.attempts).toEqual(first.attempts);
@@ -302,7 +320,7 @@ test('the same seeds and responses give the same history', async () => {
 
 test('an unlimited client stops on request', async () => {
   const env = new FakeEnv();
-  const store = new InProcessStore(env, new SeededRandom(7), {
+  const store = await inProcessStore(env, new SeededRandom(7), {
     clusterId: 'test',
     buckets: buckets(),
     lossPercent: 0,

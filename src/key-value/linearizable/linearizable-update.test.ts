@@ -18,7 +18,7 @@ let clients: Clients;
 beforeEach(async () => {
   port = await startClientPort({
     buckets: [{ ...putOperation.bucket, name: 'agreed' }],
-    keyOperations: leadingNode({ others: holdingOwners(), deliver: setImmediate }).coordinator,
+    keyOperations: (await leadingNode({ others: holdingOwners(), deliver: setImmediate })).keyCoordinator,
   });
   clients = clientsOf(port.address);
 });

@@ -1,4 +1,4 @@
-/** Tests what happens before a transaction locks anything. A valid request fails with NOT_READY here, when it asks for the format. */
+/** Tests what happens before a transaction locks anything. A valid request fails with NODE_OVERLOADED here, when it would start. */
 
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest';
 import {
@@ -10,6 +10,7 @@ import {
   testBucket,
 } from '../../../test/support/grpc/client-port.ts';
 import { add, bank, check, key, put, remove } from '../../../test/support/transaction-parts.ts';
+import { OperationError } from '../../core/failure.ts';
 import type { CallerRights } from '../../grpc-server/core/caller-rights.ts';
 import { reasonText } from '../../grpc-server/status.ts';
 
@@ -59,6 +60,8 @@ beforeAll(async () => {
     audit: { writes: true, record: (entry) => void seen.audited.push(entry) },
     buckets: [bank.name, 'other'].map((name) => ({ ...testBucket, name, conflictPolicy: 'linearizable' })),
   });
+  const failure = { kind: 'overloaded', retryAfterMs: 1, problem: 'the request is valid' } as const;
+  port.transactions.execute = () => Promise.reject(new OperationError(failure));
   clients = clientsOf(port.address);
 });
 
@@ -74,11 +77,11 @@ afterAll(async () => {
 
 test.each<[string, Request, string, string?]>([
   ['no keys', {}, 'mutations'],
-  ['100 keys', { mutations: puts(100), checks: [check('k0', 1)] }, '', 'NOT_READY'],
+  ['100 keys', { mutations: puts(100), checks: [check('k0', 1)] }, '', 'NODE_OVERLOADED'],
   ['101 keys', { mutations: puts(100), checks: [check('z', 1)] }, 'transaction', 'TOO_LARGE'],
   ['101 mutations', { mutations: puts(101) }, 'mutations', 'TOO_LARGE'],
   ['101 checks', { checks: names(101).map(() => check('a', 1)) }, 'checks', 'TOO_LARGE'],
-  ['just under 4 MiB', { mutations: puts(4, 2 ** 20 - 40) }, '', 'NOT_READY'],
+  ['just under 4 MiB', { mutations: puts(4, 2 ** 20 - 40) }, '', 'NODE_OVERLOADED'],
   ['just over 4 MiB', { mutations: puts(4, 2 ** 20) }, 'transaction', 'TOO_LARGE'],
   ['an empty mutation', { mutations: [{}] }, 'mutations[0].op'],
   ['an empty check', { checks: [{ key: key('a') }] }, 'checks[0].test'],
@@ -116,7 +119,7 @@ test.each([
 });
 
 test('authorizes and charges every key, and audits every mutation', async () => {
-  await expect(clients.keyValue.transact(mixed)).rejects.toThrow('FAILED_PRECONDITION');
+  await expect(clients.keyValue.transact(mixed)).rejects.toThrow('the request is valid');
   expect(seen).toMatchObject({
     verbs: ['read', 'read', 'read', 'write', 'write', 'delete'],
     operations: 4,

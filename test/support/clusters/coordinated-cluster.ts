@@ -20,21 +20,9 @@ import { FakeEnv } from '../fakes/fake-env.ts';
 import { FakeReplica } from '../fakes/fake-replica.ts';
 import { idleDisk, noSlowNodes } from '../fakes/healthy-nodes.ts';
 import { partial } from '../fakes/partial.ts';
+import { bucketOf } from '../services/wired-node.ts';
 
-export const bucket: Bucket = {
-  name: 'default',
-  replication: 3,
-  readLevel: 'quorum',
-  writeLevel: 'quorum',
-  durability: 'sync-quorum',
-  handoff: 'strict',
-  conflictPolicy: 'siblings',
-  blindWrite: 'overwrite',
-  siblingsWarn: 25,
-  siblingsMax: 100,
-  ttlMs: undefined,
-  valueBytesMax: 1024,
-};
+export const bucket: Bucket = bucketOf('default', 3);
 export const recordKey: Uint8Array = Buffer.from('default\0k');
 export const timeoutMs = 1_000;
 

@@ -1,33 +1,19 @@
-/** Members that change their cluster map, with real in-memory stores, a reliable network and a manual clock. */
+/** Wired nodes that change their cluster map but move no data, with a reliable network and a manual clock. */
 
-import { crc32 } from 'node:zlib';
-import { ClusterLayout } from '../../../src/config/cluster-layout.ts';
-import { parseConfig } from '../../../src/config/parse-config.ts';
-import { ClusterTime } from '../../../src/core/causality/cluster-time.ts';
 import { type MapMember, membersOf } from '../../../src/core/cluster-map/cluster-map.ts';
-import { newestFormat } from '../../../src/core/format-numbers.ts';
-import { type NodeId, nodeId } from '../../../src/core/identity.ts';
-import { loadHash64 } from '../../../src/env/xxhash.ts';
-import { Hello } from '../../../src/gen/kindred/peer/v1/peer.ts';
-import { ClusterVersion } from '../../../src/membership/cluster-version.ts';
+import type { NodeId } from '../../../src/core/identity.ts';
+import { nodeId } from '../../../src/core/identity.ts';
+import { ChangeProgress } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { silentLogger } from '../../../src/observe/log.ts';
 import type { CallOutcome } from '../../../src/peer-link/call-outcome.ts';
-import type { CallBody, ReplyBody } from '../../../src/peer-link/peer-calls.ts';
-import type { PeerCallHandler } from '../../../src/peer-link/served-calls.ts';
-import { Reconfiguration } from '../../../src/reconfiguration/reconfiguration.ts';
-import { openMemoryEngine } from '../../../src/storage/engines/memory.ts';
+import type { CallBody } from '../../../src/peer-link/peer-calls.ts';
 import type { IdentityStore } from '../../../src/storage/stores/identity-store.ts';
-import { openIdentityStore } from '../../../src/storage/stores/open-identity-store.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
-import { partial } from '../fakes/partial.ts';
+import { helloOf, replace, replyOf, type WiredNode, wiredNode } from '../services/wired-node.ts';
 
-const hash64 = await loadHash64();
-const partitions = 64;
-
-export interface ReconfiguringMember {
-  readonly layout: ClusterLayout;
+export interface ReconfiguringMember extends Pick<WiredNode, 'layout' | 'reconfiguration'> {
+  readonly node: WiredNode;
   readonly identity: IdentityStore;
-  readonly reconfiguration: Reconfiguration;
   /** The phases of the maps that the member has adopted. */
   readonly steps: string[];
   isUp: boolean;
@@ -37,14 +23,13 @@ export interface ReconfiguringMember {
   isDone: boolean;
   /** See `ChangeProgress`. */
   droppedUpTo: number;
-  release: Pick<Hello, 'softwareVersion' | 'newestStorageFormat'>;
 }
 
 export class ReconfiguringCluster {
   readonly env: FakeEnv = new FakeEnv();
   readonly members: Map<string, ReconfiguringMember> = new Map();
   readonly waiting: MapMember[] = [];
-  readonly #plans = new Map<string, string>();
+  readonly #gossip = new Map<string, string>();
   readonly #ids: readonly string[];
 
   private constructor(ids: readonly string[]) {
@@ -70,82 +55,64 @@ export class ReconfiguringCluster {
 
   /** Starts a node with an empty disk. */
   async start(id: string): Promise<ReconfiguringMember> {
-    const layout = new ClusterLayout(configOf(id, this.#ids.includes(id) ? this.#ids : [id]), hash64);
-    const opening = openIdentityStore(
-      { engine: openMemoryEngine(), crc32, env: this.env },
-      { clusterId: 'blue', nodeId: nodeId(id), partitionCount: partitions, path: id },
-    );
-    await this.settle();
-    const identity = await opening;
-    // Members see different values for a node's free space, because they receive it at different times.
-    const waiting = () => this.waiting.map((member) => ({ ...member, diskFree: Number(id.slice(1)) }));
-    const progress = () => this.#progressOf(member);
     const log = Object.assign(silentLogger(), {
       error: ({ error }: { readonly error: unknown }) => {
         throw error;
       },
     });
-    const version = new ClusterVersion({ env: this.env, log, layout, identity });
-    const gossip = { state: { get: () => undefined, set: () => {} }, onNews: () => {} };
-    const processOf = (node: string) => this.#handshakeOf(node as NodeId);
-    version.follow(partial({ gossip, processOf, onViewChange: () => () => {}, recheck: () => {} }), 1);
-    const reconfiguration: Reconfiguration = new Reconfiguration({
-      version,
+    const members = (this.#ids.includes(id) ? this.#ids : [id]).map(entryOf);
+    const node = await wiredNode({
+      self: id,
+      members,
       env: this.env,
-      clusterTime: new ClusterTime(this.env.clock),
       log,
-      layout,
-      store: partial({ identity, promises: { highestRound: 0 } }),
-      peers: partial({
-        link: (node) => ({
-          connected: true,
-          peer: this.#handshakeOf(node),
-          call: (call, _, callback) => void this.#send(id, node, call).then(callback),
-        }),
-        joiningStream: () => {
-          throw new Error('all links are connected');
-        },
-        isUp: (node) => node === id || this.#handshakeOf(node) !== undefined,
-        liveness: { isUp: (node) => this.#handshakeOf(node as NodeId) !== undefined },
-        recheck: () => {},
-        onViewChange: () => () => {},
-        gossip: {
-          state: { set: (_, plan) => this.#plans.set(id, plan), get: (node) => this.#plans.get(node) },
-        },
-      }),
-      config: { heartbeat: { intervalMs: 500 } },
-      storeSync: { respond: () => ({ isRebuilding: false }) },
-      disks: { of: () => 'ok' },
-      changePart: {
-        get progress() {
-          return progress();
-        },
-        dropObsolete: async () => {},
-      },
-      waitingNodes: {
-        addressProblem: async () => undefined,
-        get list() {
-          return waiting();
-        },
-      },
-      lastStoreOf: (node) => this.members.get(node)?.identity.replicaId,
+      settings: { 'cluster.id': 'blue' },
     });
-    const steps: string[] = [];
-    layout.onChange((map) => steps.push(map.change?.step ?? 'settled'));
-    const release = { softwareVersion: '0.2.0', newestStorageFormat: newestFormat };
+    const { layout, reconfiguration, peers } = node;
+    const state = { steps: [], isUp: true, responses: false, isDone: true, droppedUpTo: 0 };
     const member: ReconfiguringMember = {
+      node,
       layout,
-      identity,
       reconfiguration,
-      steps,
-      isUp: true,
-      responses: false,
-      isDone: true,
-      droppedUpTo: 0,
-      release,
+      identity: node.store.identity,
+      ...state,
     };
+    const isUp = (peer: string): boolean => this.members.get(peer)?.isUp === true;
+    replace(peers, {
+      link: (peer) => ({
+        connected: true,
+        redial: () => {},
+        peer: isUp(peer) ? helloOf(this.member(peer).node) : undefined,
+        call: (call, _, callback) => void this.#send(id, peer, call).then(callback),
+      }),
+      isUp: (peer) => peer === id || isUp(peer),
+    });
+    replace(peers.liveness, { isUp });
+    replace(peers.gossip.state, {
+      set: (key, value) => void this.#gossip.set(`${id} ${key}`, value),
+      get: (peer, key) => this.#gossip.get(`${peer} ${key}`),
+    });
+    replace(node.storeSync, { respond: () => ({ isRebuilding: false }) });
+    replace(node.changePart, {
+      get progress() {
+        return progressOf(member);
+      },
+    });
+    const { waiting } = this;
+    replace(node.waitingNodes, {
+      addressProblem: async () => undefined,
+      // Members see different values for a node's free space, because they receive it at different times.
+      get list() {
+        return waiting.map((each) => ({ ...each, diskFree: Number(id.slice(1)) }));
+      },
+    });
+    layout.onChange((map) => {
+      member.steps.push(map.change?.step ?? 'settled');
+      this.#shakeHands(member);
+    });
     this.members.get(id)?.reconfiguration.stop();
     this.members.set(id, member);
+    for (const each of this.members.values()) this.#shakeHands(each);
     reconfiguration.start();
     return member;
   }
@@ -175,29 +142,11 @@ export class ReconfiguringCluster {
     return over;
   }
 
-  #handshakeOf(node: NodeId): Hello | undefined {
-    const member = this.members.get(node);
-    if (!member?.isUp) return undefined;
-    const handshake = Hello.decode(new Uint8Array());
-    return { ...handshake, nodeId: node, replicaId: member.identity.replicaId, ...member.release };
-  }
-
-  #progressOf({
-    layout,
-    identity,
-    isDone,
-    droppedUpTo,
-  }: ReconfiguringMember): Extract<ReplyBody, { readonly $case: 'changeProgress' }>['value'] {
-    const nothing = { partitions: 0, partitionsDone: 0, records: 0, bytes: 0, diskFree: 0, settledEpoch: 0 };
-    const waitsFor = isDone ? '' : 'copies';
-    return {
-      ...nothing,
-      number: layout.version,
-      store: identity.replicaId,
-      done: isDone,
-      waitsFor,
-      droppedUpTo,
-    };
+  /** A node learns its peers' stores from their handshakes. */
+  #shakeHands({ node }: ReconfiguringMember): void {
+    for (const [id, peer] of this.members)
+      if (id !== node.self && node.layout.isMember(id))
+        node.exchanges.checkHandshake(nodeId(id), helloOf(peer.node));
   }
 
   async #send(from: string, node: NodeId, call: CallBody): Promise<CallOutcome> {
@@ -206,25 +155,18 @@ export class ReconfiguringCluster {
     const isProbe = call.$case === 'tellMap' && call.value.map === '';
     if (!isLinked || !sender.isUp || !(receiver?.isUp || (receiver?.responses && isProbe)))
       return { kind: 'not-sent', reason: 'not-connected' };
-    const { calls } = receiver.reconfiguration;
-    const handler = calls[call.$case as keyof typeof calls] as PeerCallHandler<CallBody['value']>;
-    return { kind: 'reply', reply: await handler(call.value, { node: from, mapVersion: 0, deadlineMs: 0 }) };
+    const { layout, reconfiguration } = receiver;
+    return { kind: 'reply', reply: await replyOf({ layout, peerCalls: reconfiguration.calls }, from, call) };
   }
 }
 
+function progressOf({ layout, identity, isDone: done, droppedUpTo }: ReconfiguringMember): ChangeProgress {
+  const progress = { number: layout.version, store: identity.replicaId, done, droppedUpTo };
+  return { ...ChangeProgress.decode(new Uint8Array()), ...progress, waitsFor: done ? '' : 'copies' };
+}
+
 /** An ID may start with `e` or `u` instead of `n`, which puts the member in the region `eu` or `us`. */
-function configOf(id: string, ids: readonly string[]): ConstructorParameters<typeof ClusterLayout>[0] {
-  const member = (one: string): unknown => ({
-    id: one,
-    host: `127.0.0.${one.slice(1)}`,
-    zone: `zone-${one}`,
-    ...(!one.startsWith('n') && { region: one.startsWith('e') ? 'eu' : 'us' }),
-  });
-  const flags = [
-    { path: 'node', value: id, name: 'node' },
-    { path: 'members', value: ids.map(member), name: 'members' },
-    { path: 'cluster.partitions', value: String(partitions), name: 'partitions' },
-    { path: 'cluster.id', value: 'blue', name: 'id' },
-  ];
-  return parseConfig({ flags, environment: {} }).config;
+function entryOf(id: string): { readonly id: string; readonly [setting: string]: string } {
+  const region = id.startsWith('e') ? 'eu' : 'us';
+  return { id, host: `127.0.0.${id.slice(1)}`, zone: `zone-${id}`, ...(!id.startsWith('n') && { region }) };
 }

@@ -3,9 +3,6 @@
  * store without a network. Messages are still encoded, and requests and responses may be lost.
  */
 
-import assert from 'node:assert';
-import { HybridClock } from '../../../src/core/causality/clocks.ts';
-import { ClusterTime } from '../../../src/core/causality/cluster-time.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
 import type { Env } from '../../../src/env/env.ts';
 import {
@@ -30,18 +27,10 @@ import {
   type UpdateRequest,
   type UpdateResponse,
 } from '../../../src/gen/kindred/v1/kv.ts';
-import { Admission } from '../../../src/grpc-server/admission.ts';
 import type { DuplexCall, DuplexListener, StreamingCall } from '../../../src/grpc-server/service.ts';
 import { StatusError } from '../../../src/grpc-server/status.ts';
-import { keyValueService } from '../../../src/node/key-value-service.ts';
-import { Metrics } from '../../../src/observe/metrics.ts';
 import type { CallOptions, CallResult, ClientTransport } from '../../workload/client-transport.ts';
-import { contextTokens } from '../context-tokens.ts';
-import { requestLimits } from '../grpc/request-limits.ts';
-import { MemoryCoordination } from '../services/memory-coordination.ts';
-import { memoryScans } from '../services/memory-scans.ts';
-import { noKeyOperations, noTransactions } from './no-key-operations.ts';
-import { partial } from './partial.ts';
+import { type MemoryKeyValue, memoryKeyValue } from '../services/memory-key-value.ts';
 import type { SeededRandom } from './seeded-random.ts';
 
 export interface InProcessStoreOptions {
@@ -52,57 +41,23 @@ export interface InProcessStoreOptions {
 }
 
 /** One store shared by any number of transports. */
-export class InProcessStore {
-  readonly coordination: MemoryCoordination;
-  readonly env: Env;
+export interface InProcessStore extends MemoryKeyValue {
   readonly random: SeededRandom;
   readonly options: InProcessStoreOptions;
-  readonly incidents: unknown[] = [];
   // biome-ignore lint/suspicious/noExplicitAny: handlers are keyed by method name
   readonly handlers: Readonly<Record<string, any>>;
+}
 
-  constructor(env: Env, random: SeededRandom, options: InProcessStoreOptions) {
-    this.env = env;
-    this.random = random;
-    this.options = options;
-    this.coordination = new MemoryCoordination(() => env.clock.wallMicros());
-    const service = keyValueService(
-      {
-        env,
-        coordination: this.coordination,
-        keyOperations: noKeyOperations,
-        ...noTransactions,
-        membersMax: 1_000,
-        hybridClock: new HybridClock(() => env.clock.wallMicros(), 0),
-        arrivedMs: () => env.clock.monotonicMs(),
-        buckets: new Map(options.buckets.map((bucket) => [bucket.name, bucket])),
-        tokens: contextTokens(options.clusterId),
-        mapVersion: () => 1,
-        clusterTime: new ClusterTime(env.clock),
-        storedBytes: { isFull: () => false },
-        diskGuard: partial({
-          isLow: false,
-          isFull: false,
-          rejection: () => assert.fail('the disk is not low'),
-        }),
-        metrics: new Metrics({ processMetrics: false }),
-        reportIncident: (error) => {
-          this.incidents.push(error);
-          return 'incident';
-        },
-        scans: memoryScans(this.coordination),
-        admission: new Admission({ env }, { requestsInFlightMax: 1000, bytesInFlightMax: 64 * 1024 * 1024 }),
-      },
-      {
-        requestMs: 5_000,
-        requestMsMax: 10_000,
-        deadlineMarginMs: 20,
-        limits: requestLimits,
-        pipelineOperationsMax: 1_000,
-      },
-    );
-    this.handlers = service.service.handlers;
-  }
+export async function inProcessStore(
+  env: Env,
+  random: SeededRandom,
+  options: InProcessStoreOptions,
+): Promise<InProcessStore> {
+  const node = await memoryKeyValue(
+    { env, buckets: options.buckets, settings: { 'cluster.id': options.clusterId } },
+    { limits: { requestMs: 5_000, requestMsMax: 10_000 } },
+  );
+  return { ...node, random, options, handlers: node.keyValue.service.handlers };
 }
 
 type MethodName = keyof typeof KeyValueServiceDefinition.methods;

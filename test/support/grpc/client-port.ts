@@ -1,22 +1,14 @@
 /** A real client port with clients, backed by an in-memory coordination, for tests of the services and the gRPC server. */
 
-import assert from 'node:assert';
 import type { ChannelCredentials, ChannelOptions } from '@grpc/grpc-js';
 import { type Channel, type Client, createChannel, createClientFactory, type Metadata } from 'nice-grpc';
 import { bucketService } from '../../../src/admin/bucket-service.ts';
 import { type DiagnosticDependencies, diagnosticService } from '../../../src/admin/diagnostic-service.ts';
 import { type TopologyDependencies, topologyService } from '../../../src/admin/topology-service.ts';
-import { HybridClock } from '../../../src/core/causality/clocks.ts';
-import { ClusterTime } from '../../../src/core/causality/cluster-time.ts';
 import type { ContextTokens } from '../../../src/core/causality/record-codec.ts';
-import { nodeId } from '../../../src/core/identity.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
-import type { Layout } from '../../../src/core/layout/layout.ts';
-import { Placement } from '../../../src/core/layout/placement.ts';
-import { HotSpots } from '../../../src/core/traffic/hot-spots.ts';
 import type { Env } from '../../../src/env/env.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
-import { loadHash64 } from '../../../src/env/xxhash.ts';
 import { descriptors } from '../../../src/gen/descriptors.ts';
 import { AccessServiceDefinition } from '../../../src/gen/kindred/v1/access.ts';
 import { BucketServiceDefinition } from '../../../src/gen/kindred/v1/bucket.ts';
@@ -27,38 +19,21 @@ import { KeyValueServiceDefinition } from '../../../src/gen/kindred/v1/kv.ts';
 import { OperationServiceDefinition } from '../../../src/gen/kindred/v1/operation.ts';
 import { TopologyServiceDefinition } from '../../../src/gen/kindred/v1/topology.ts';
 import type { ErrorDetail } from '../../../src/gen/kindred/v1/types.ts';
-import { Admission } from '../../../src/grpc-server/admission.ts';
 import type { CallerAccess } from '../../../src/grpc-server/caller-access.ts';
 import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/error-detail.ts';
 import { type ClientServer, type ServerOptions, startServer } from '../../../src/grpc-server/server.ts';
 import type { Call, Service } from '../../../src/grpc-server/service.ts';
 import type { OperationDependencies } from '../../../src/key-value/operation.ts';
 import type { KeyOperations } from '../../../src/linearizable/key-operation.ts';
-import { type KeyValueService, keyValueService } from '../../../src/node/key-value-service.ts';
-import { Metrics } from '../../../src/observe/metrics.ts';
+import type { KeyValueService } from '../../../src/node/key-value-service.ts';
 import type { Tracer } from '../../../src/observe/tracing/span.ts';
 import type { Gate } from '../../../src/tls/gate.ts';
-import { contextTokens } from '../context-tokens.ts';
-import { noKeyOperations, noTransactions } from '../fakes/no-key-operations.ts';
-import { partial } from '../fakes/partial.ts';
-import { MemoryCoordination } from '../services/memory-coordination.ts';
-import { memoryScans } from '../services/memory-scans.ts';
+import type { MemoryCoordination } from '../services/memory-coordination.ts';
+import { memoryKeyValue } from '../services/memory-key-value.ts';
+import { bucketOf, type WiredNode } from '../services/wired-node.ts';
 import { requestLimits } from './request-limits.ts';
 
-export const testBucket: Bucket = {
-  name: 'default',
-  replication: 3,
-  readLevel: 'quorum',
-  writeLevel: 'quorum',
-  durability: 'sync-quorum',
-  handoff: 'strict',
-  conflictPolicy: 'siblings',
-  blindWrite: 'overwrite',
-  siblingsWarn: 25,
-  siblingsMax: 100,
-  ttlMs: undefined,
-  valueBytesMax: 1024 * 1024,
-};
+export const testBucket: Bucket = bucketOf('default', 3);
 
 export interface ClientPortOptions extends Partial<ServerOptions> {
   readonly identity?: number;
@@ -89,6 +64,7 @@ export interface ClientPort {
   readonly address: string;
   readonly coordination: MemoryCoordination;
   readonly keyValue: KeyValueService;
+  readonly transactions: WiredNode['transactions'];
   readonly observed: Observed[];
   readonly incidents: unknown[];
   readonly tokens: ContextTokens;
@@ -100,79 +76,36 @@ export interface ClientPort {
 }
 
 export async function startClientPort(options: ClientPortOptions = {}): Promise<ClientPort> {
-  const env = options.env ?? systemEnv();
-  const hash64 = await loadHash64();
-  const coordination = new MemoryCoordination(() => env.clock.wallMicros());
-  const admission = new Admission(
-    { env },
-    {
-      requestsInFlightMax: options.requestsInFlightMax ?? 4096,
-      bytesInFlightMax: options.bytesInFlightMax ?? 256 * 1024 * 1024,
-    },
-  );
-  const buckets = new Map([testBucket, ...(options.buckets ?? [])].map((bucket) => [bucket.name, bucket]));
-  const tokens = contextTokens('test');
-  const observed: Observed[] = [];
-  const incidents: unknown[] = [];
-  const metrics = new Metrics({ processMetrics: false });
-  metrics.requestEnded = (method, bucket, level, code, reason) =>
-    observed.push([method, bucket, level, code, reason].join(' ').trim());
-  const reportIncident = (error: unknown): string => {
-    incidents.push(error);
-    return `incident-${incidents.length}`;
-  };
   // By default, no call expires or is shed, however slow the machine is.
   const deadlines = {
     requestMs: options.requestMs ?? 100_000,
     requestMsMax: options.requestMsMax ?? 200_000,
     deadlineMarginMs: options.deadlineMarginMs ?? 20,
   };
-  const keyValue = keyValueService(
-    {
-      env,
-      coordination,
-      keyOperations: options.keyOperations ?? noKeyOperations,
-      ...noTransactions,
-      membersMax: 1_000,
-      hybridClock: new HybridClock(() => env.clock.wallMicros(), 0),
-      arrivedMs: () => env.clock.monotonicMs(),
-      buckets,
-      tokens,
-      mapVersion: () => 1,
-      clusterTime: new ClusterTime(env.clock),
-      storedBytes: { isFull: () => false },
-      diskGuard: partial({
-        isLow: false,
-        isFull: false,
-        rejection: () => assert.fail('the disk is not low'),
-      }),
-      metrics,
-      reportIncident,
-      admission,
-      audit: options.audit,
-      scans: memoryScans(coordination),
-    },
-    {
-      ...deadlines,
-      limits: requestLimits,
-      pipelineOperationsMax: options.pipelineOperationsMax ?? 4096,
-    },
+  const {
+    requestsInFlightMax = 4096,
+    bytesInFlightMax = 256 * 2 ** 20,
+    pipelineOperationsMax = 4096,
+  } = options;
+  const buckets = new Map([testBucket, ...(options.buckets ?? [])].map((bucket) => [bucket.name, bucket]));
+  const node = await memoryKeyValue(
+    { env: options.env ?? systemEnv(), buckets: [...buckets.values()], settings: { 'cluster.id': 'test' } },
+    { ...options, limits: { ...deadlines, requestsInFlightMax, bytesInFlightMax, pipelineOperationsMax } },
   );
+  const { env, admission, coordination, keyValue, incidents, tokens, reportIncident } = node;
+  const observed: Observed[] = [];
+  node.metrics.requestEnded = (...request) => void observed.push(request.slice(0, 5).join(' ').trim());
   const seen = { failed: new Set(['n3']), listeners: new Set<() => void>() };
-  const topology = topologyDependencies(buckets, hash64, env, seen);
+  const topology = topologyDependencies(node, seen);
   const diagnostic: DiagnosticDependencies = {
-    self: nodeId('n1'),
-    env,
-    clusterTime: new ClusterTime(env.clock),
-    coordination,
+    ...node,
     topology,
     snapshot: () => ({
       gauges: { requests_in_flight: admission.requests },
       alarms: [{ summary: 'n3 is failed', problem: 'n3 has failed.', remedy: 'Start n3.' }],
     }),
     health: { memberIds: () => [], of: async (nodeId) => MemberHealth.create({ nodeId }) },
-    hotSpots: new HotSpots(0),
-    replicaIdOf: (node: string) => Number(node.slice(1)),
+    replicaIdOf: (id: string) => Number(id.slice(1)),
     sampledStore: { partitions: () => [], entries: async function* () {}, bucketOf: () => undefined },
   };
   const server = await startServer(
@@ -216,6 +149,7 @@ export async function startClientPort(options: ClientPortOptions = {}): Promise<
     address: `127.0.0.1:${server.port}`,
     coordination,
     keyValue,
+    transactions: node.transactions,
     observed,
     incidents,
     tokens,
@@ -244,37 +178,12 @@ function overheard(service: Service, onCall: (call: Call) => void): Service {
 }
 
 function topologyDependencies(
-  buckets: ReadonlyMap<string, Bucket>,
-  hash64: Awaited<ReturnType<typeof loadHash64>>,
-  env: Env,
+  { env, layout }: WiredNode,
   seen: { readonly failed: ReadonlySet<string>; readonly listeners: Set<() => void> },
 ): TopologyDependencies {
-  const layout: Layout = {
-    version: 1,
-    members: ['n1', 'n2', 'n3', 'n4'].map((id) => ({ id: nodeId(id), zone: `zone-${id}`, weight: 1 })),
-    replication: 3,
-    partitions: 64,
-  };
-  const placements = new Map<number, Placement>();
   return {
     clusterId: 'test',
-    layout: {
-      ...layout,
-      hash64,
-      buckets,
-      region: undefined,
-      leadersFor(ownerClass) {
-        return this.placementFor(ownerClass);
-      },
-      placementFor(replication) {
-        let placement = placements.get(replication);
-        if (placement === undefined) {
-          placement = new Placement(layout, replication, hash64);
-          placements.set(replication, placement);
-        }
-        return placement;
-      },
-    },
+    layout,
     viewOf: (node) => {
       const failed = seen.failed.has(node);
       return {
@@ -284,7 +193,7 @@ function topologyDependencies(
         lastHeartbeatAgoMs: failed ? 4_200 : undefined,
         incarnation: node === 'n2' ? 3 : 0,
         clockAheadMs: node === 'n2' ? -1500 : undefined,
-        softwareVersion: '0.1.0',
+        softwareVersion: '0.9.0',
         upSinceMicros: failed ? undefined : 1_700_000_000_000_000,
       };
     },

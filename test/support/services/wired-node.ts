@@ -10,6 +10,7 @@ import type { ClusterMap } from '../../../src/core/cluster-map/cluster-map.ts';
 import { newestFormat } from '../../../src/core/format-numbers.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
 import { recordKeyOf } from '../../../src/core/layout/record-key.ts';
+import { systemEnv } from '../../../src/env/system-env.ts';
 import type { Hello } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { ownHello } from '../../../src/membership/own-hello.ts';
 import { createFoundation, type Foundation } from '../../../src/node/foundation.ts';
@@ -17,9 +18,10 @@ import type { NodeOverrides } from '../../../src/node/node-overrides.ts';
 import { type NodeParts, wireNode } from '../../../src/node/wiring.ts';
 import { createLogger } from '../../../src/observe/log.ts';
 import type { CallBody, ReplyBody } from '../../../src/peer-link/peer-calls.ts';
-import type { PeerCallHandler, PeerResponse } from '../../../src/peer-link/served-calls.ts';
+import type { PeerCallHandler, PeerCallHandlers, PeerResponse } from '../../../src/peer-link/served-calls.ts';
 import type { StorageEngine } from '../../../src/storage/engine.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
+import { MemoryNetwork } from '../fakes/memory-network.ts';
 import type { DeepPartial } from '../fakes/partial.ts';
 
 export interface NodeOptions extends NodeOverrides {
@@ -74,12 +76,14 @@ export function configOf({ members = ['n1'], partitions = 64, ...options }: Node
 }
 
 export async function wiredNode(options: NodeOptions = {}): Promise<WiredNode> {
-  const { engine, env } = options;
+  const { engine, env = systemEnv() } = options;
   const config = configOf(options);
   const logged: WiredNode['logged'][number][] = [];
   const target = { write: (line: string) => logged.push(JSON.parse(line)) };
   const overrides: NodeOverrides = {
     log: createLogger({ level: 'debug', format: 'json' }, { node: config.node, target }),
+    env,
+    network: new MemoryNetwork({ env }),
     ...(engine && { openEngine: async () => engine }),
     ...options,
   };
@@ -118,7 +122,7 @@ export function helloOf({ layout, store, config, startedAtMicros: generation }: 
 
 /** Executes a peer's call on the node, without a network. */
 export async function replyOf(
-  { peerCalls, layout }: NodeParts,
+  { peerCalls, layout }: { readonly peerCalls: Partial<PeerCallHandlers> } & Pick<NodeParts, 'layout'>,
   caller: string,
   call: CallBody,
 ): Promise<ReplyBody> {
