@@ -281,10 +281,10 @@ test('linearizable keys work in a new cluster as soon as any check passes', asyn
 
 test('a cluster that has no voters says so, and can still be restarted', { tags: 'slow' }, async () => {
   const cluster = new SimulatedCluster({ buckets: [locks], program: releaseWith(baseFormat) });
-  for (const node of cluster.select('n1', 'n2')) node.start();
+  for (const node of cluster.select(...coordinators)) node.start();
   await cluster.advance(10_000);
   cluster.program = thisRelease;
-  for (const node of cluster.select('n1', 'n2')) {
+  for (const node of cluster.select(...coordinators)) {
     node.stop();
     await cluster.until(() => !node.process.isRunning);
     node.start();
@@ -295,7 +295,7 @@ test('a cluster that has no voters says so, and can still be restarted', { tags:
   }
   await write(cluster);
   await expectReads(cluster, 'seen');
-  await cluster.start('n3');
+  await cluster.start('n2');
   await cluster.until(() => cluster.nodes.every(({ alarms }) => alarms === ''));
 });
 
