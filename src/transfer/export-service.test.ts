@@ -148,7 +148,7 @@ test('the pieces of unfinished records count toward admission control until thei
 test('an export gets the removed members of a once-set from a leader on another node', async () => {
   const leader = await startClientPort({
     buckets: [{ ...putOperation.bucket, name: 'exact' }],
-    keyOperations: leadingNode({ others: holdingOwners(), deliver: setImmediate }).coordinator,
+    keyOperations: (await leadingNode({ others: holdingOwners(), deliver: setImmediate })).keyCoordinator,
   });
   const { channel, keyValue } = clientsOf(leader.address);
   onTestFinished(async () => {
