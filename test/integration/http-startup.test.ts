@@ -49,7 +49,7 @@ test('a starting node responds with 503 and the reason', async () => {
     .toMatchObject({
       status: 503,
       headers: { 'retry-after': '1' },
-      text: expect.stringContaining('opening its store'),
+      text: expect.stringMatching(/^(?=.*opening its store).*NOT_READY/s),
     });
   opened.resolve();
   await starting;
