@@ -26,7 +26,7 @@ test('touches, linearizable keys, new buckets and backups work without the third
   await cluster.eventually(() => cluster.put('n2', 'locks:k', 'ann'));
   await admin.createBucket({ name: 'orders' });
   for (const bucket of ['default', 'locks']) {
-    const pages = await collect(exports.export(backupRequest(bucket, {}, true)));
+    const pages = await collect(exports.export(backupRequest(bucket, {})));
     expect(Object.keys(exportedValues(pages))).toEqual(['k']);
   }
 
