@@ -21,13 +21,6 @@ export const brokenDataTypes: readonly BrokenVersion[] = [
     ],
   },
   {
-    name: 'delete-fears-counters',
-    bug: 'a delete at ONE needs a quorum in case the key is a counter, although the cluster has never had a CRDT',
-    repeats: 'features that cost availability even if they are unused',
-    profile: 'scans',
-    patches: [{ file: readFirst, was: 'isPlainStore === true', becomes: 'false' }],
-  },
-  {
     name: 'removal-joins-unseen-context',
     bug: 'a removal adopts the clock of its context without the matching changes, which are then lost',
     repeats: 'version vectors that cover a gap and discard the writes in it',

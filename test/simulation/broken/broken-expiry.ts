@@ -61,7 +61,7 @@ export const brokenExpiry: readonly BrokenVersion[] = [
     name: 'context-excuses-lower-timestamp',
     bug: 'A last-write-wins write with a context is never stamped again, so it loses to an earlier put that its writer has not read.',
     repeats: 'Release 0.7.0',
-    profile: 'skew',
+    caughtBy: 'test/simulation/directed-plans.test.ts',
     patches: [
       {
         file: 'src/coordinator/restamp.ts',
@@ -74,12 +74,12 @@ export const brokenExpiry: readonly BrokenVersion[] = [
     name: 'retry-describes-itself',
     bug: 'A retry that finds too few replicas reports that its write was not applied, although its first attempt was stored.',
     repeats: 'Release 0.7.0',
-    profile: 'crash',
+    caughtBy: 'test/simulation/directed-plans.test.ts',
     patches: [
       {
-        file: 'src/key-value/operation.ts',
-        was: 'followsUnknown: isFromClient && followsUnknownAttempt(method, this.#options),',
-        becomes: 'followsUnknown: false,',
+        file: 'src/grpc-server/status.ts',
+        was: "followsUnknown === true && scopeOf(item) === 'attempt'",
+        becomes: 'false',
       },
     ],
   },

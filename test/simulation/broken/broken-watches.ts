@@ -18,6 +18,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     name: 'touch-not-told',
     bug: 'a touch that changes a TTL does not enter the change log, so a watcher keeps the old expiration time',
     repeats: 'change feeds that ignore changes to metadata',
+    caughtBy: 'test/simulation/directed-plans.test.ts',
     patches: [
       {
         file: 'src/watch/core/visible-change.ts',

@@ -205,5 +205,6 @@ export async function expirerTurn(calls: ClientCalls): Promise<void> {
 
 function drawTtl({ random }: ClientCalls): IntendedExpiry {
   const ms = random.percent(50) ? random.between(20, 1_500) : random.between(1_500, 60_000);
-  return { kind: 'ttl', ms };
+  // Some TTLs outlast the run, so that the final checks cover their values.
+  return { kind: 'ttl', ms: ms > 30_000 ? 60 * ms : ms };
 }
