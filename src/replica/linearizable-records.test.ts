@@ -1,8 +1,8 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
-import { ControlledEngine } from '../../test/support/fakes/controlled-engine.ts';
 import { partial } from '../../test/support/fakes/partial.ts';
-import { recordCacheOf } from '../../test/support/services/record-cache.ts';
+import { adoptMap, wiredNode } from '../../test/support/services/wired-node.ts';
+import { MalformedError } from '../core/binary.ts';
 import { stampOf } from '../core/cluster-map/stamp.ts';
 import type { AskedKey } from '../core/cluster-map/voting-stores.ts';
 import { partitionId } from '../core/identity.ts';
@@ -10,35 +10,12 @@ import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { absentSince } from '../core/linearizable/linearizable-record.ts';
 import { encodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import { noPromise } from '../core/linearizable/partition-promise.ts';
-import { systemEnv } from '../env/system-env.ts';
-import { GroupCommit } from '../storage/engines/group-commit.ts';
-import { openJournalStore } from '../storage/stores/journal-store.ts';
-import { openPromiseStore } from '../storage/stores/promise-store.ts';
-import { RecordStore } from '../storage/stores/record-store.ts';
-import { openRequestStore } from '../storage/stores/request-store.ts';
 import { LinearizableRecords } from './linearizable-records.ts';
-import { type NewestRecord, PendingRecords } from './pending-records.ts';
+import type { NewestRecord } from './pending-records.ts';
 
 /** Opens an acceptor with an empty store. */
-async function openAcceptor(roundsFrom: () => number = () => 0): Promise<LinearizableRecords> {
-  const engine = new ControlledEngine();
-  const env = systemEnv();
-  const shared = { engine, crc32, env, commit: new GroupCommit({ engine, env }) };
-  const changes = { changed: () => undefined, isWalked: () => false };
-  const pending = new PendingRecords(new RecordStore(shared), changes, recordCacheOf(1_000));
-  const promises = await openPromiseStore(shared);
-  return new LinearizableRecords({
-    diskGuard: { checkAccept: () => {}, isFull: false, problem: '' },
-    pending,
-    promises,
-    journal: await openJournalStore(shared),
-    mapVersion: () => 1,
-    requests: await openRequestStore({ ...shared, running: { now: () => 0 } }),
-    crc32,
-    roundsFrom,
-    ageMs: () => 0,
-    startedAtMicros: 1,
-  });
+async function openAcceptor(): Promise<LinearizableRecords> {
+  return (await wiredNode()).acceptor;
 }
 
 const keyOf = (name: string): AskedKey => ({
@@ -66,6 +43,16 @@ test('an empty store accepts copies from any ballot, in any order', async () => 
     expect(acceptor.own(keyOf(`k${round}`))).toMatchObject({ stamp: stampOf(round, 1) });
 });
 
+test.for([
+  { stamp: stampOf(1, 1), revision: stampOf(1, 2) },
+  { stamp: 0, revision: 0 },
+])('never stores a record with version number $stamp and revision $revision', async (numbers) => {
+  const acceptor = await openAcceptor();
+  const record = encodeLinearizableRecord({ ...absentSince(0), ...numbers }, crc32);
+  expect(() => acceptor.take(keyOf('k'), record)).toThrow(MalformedError);
+  expect(acceptor.own(keyOf('k'))).toBeUndefined();
+});
+
 test('a copy must respect the promise', async () => {
   const acceptor = await openAcceptor();
   acceptor.promise(keyOf(''), { kind: 'promise', round: 5, leader: { store: 1, process: 1 } });
@@ -75,12 +62,11 @@ test('a copy must respect the promise', async () => {
 });
 
 test('a new store accepts older copies once all leaders that it has promised are gone', async () => {
-  let roundsFrom = 0;
-  const acceptor = await openAcceptor(() => roundsFrom);
+  const { acceptor, layout } = await wiredNode();
   acceptor.promise(keyOf(''), { kind: 'promise', round: 5, leader: { store: 1, process: 1 } });
   expect(acceptor.take(keyOf('k'), recordOf(4)).outcome).toBe('rejected');
   // Most replicas then lose their disks.
-  roundsFrom = 100;
+  adoptMap({ layout }, { roundsFrom: 100 });
   expect(acceptor.take(keyOf('k'), recordOf(4)).outcome).toBe('stored');
 });
 
@@ -99,11 +85,10 @@ test('a joint read stops loading records once they exceed 4 MiB', async () => {
 });
 
 test('an absent key has a higher revision floor after a restore or a bucket deletion', async () => {
-  let roundsFrom = 0;
-  const acceptor = await openAcceptor(() => roundsFrom);
+  const { acceptor, layout } = await wiredNode();
   const read = () => acceptor.response(keyOf('k'), { kind: 'show', round: 0, isStampEnough: true }).outcome;
   expect(read()).toMatchObject({ kind: 'done', floor: 0 });
-  roundsFrom = 100;
+  adoptMap({ layout }, { roundsFrom: 100 });
   expect(read()).toMatchObject({ kind: 'done', floor: stampOf(101, 0) });
 });
 
