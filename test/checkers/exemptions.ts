@@ -66,6 +66,10 @@ export const exemptions = {
     link: 'docs/guarantees.md#all-buckets',
     sentence: "A retry can't rule out an attempt that is still in the network.",
   },
+  'unread-retry': {
+    link: 'docs/guarantees.md#all-buckets',
+    sentence: 'With plain gRPC, some errors describe only the latest attempt.',
+  },
   'forgotten-request': {
     link: 'docs/reference/errors.md#the-outcome-of-a-retry',
     sentence:
@@ -86,8 +90,7 @@ export const exemptions = {
   },
   'cluster-without-uid': {
     link: 'docs/operating/upgrading.md#limits-of-a-migrated-cluster',
-    sentence:
-      'A cluster from 0.6.0 or earlier gets its UID once every member is up.',
+    sentence: 'A cluster from 0.6.0 or earlier gets its UID once every member is up.',
   },
 } as const;
 

@@ -76,6 +76,12 @@ test('a retry that the state rejects may miss an attempt that is in the network,
   expect(takeUses()).toEqual({ ...noUses(), 'attempt-in-network': 1 });
 });
 
+test('a draining node rejects a retry without reading its mark, which is counted', () => {
+  takeUses();
+  expect(violations(retried(notApplied(14, 23)).witness(stored, 3))).toEqual([]);
+  expect(takeUses()).toEqual({ ...noUses(), 'unread-retry': 1 });
+});
+
 test('a retry may miss a replaced attempt that its replica has forgotten, which is counted', () => {
   const check = (history: HandMadeHistory, startedMs: number): number =>
     notAppliedNeverRead(history.history(), history.run([], { startedMs: new Map([['n1', startedMs]]) }))

@@ -22,6 +22,8 @@ const name = 'not-applied-never-read';
 
 /** The gRPC code with which the state of a key rejects a write. */
 const failedPrecondition = 9;
+/** The reason NODE_DRAINING. */
+const nodeDraining = 23;
 
 /** Evidence that a write took effect. */
 interface Sighting {
@@ -100,8 +102,11 @@ function limitOfRetry(
   retry: WriteAttempt,
   { atMs, storedBy }: Sighting,
 ): ExemptionName | undefined {
+  if (retry.outcome.kind !== 'not-applied') return undefined;
+  // A node that is shutting down rejects a call by its headers, so it never sees the mark.
+  if (retry.outcome.reason === nodeDraining) return 'unread-retry';
   // After any other failure, the node doesn't look for earlier attempts.
-  if (retry.outcome.kind !== 'not-applied' || retry.outcome.code !== failedPrecondition) return undefined;
+  if (retry.outcome.code !== failedPrecondition) return undefined;
   if (atMs >= retry.invokedMs) return 'attempt-in-network';
   const losses = lossesOfReplicas(key, { memoryLosses: run.ignoredLosses ?? run.memoryLosses });
   // A replica remembers the ID of a replaced write only in memory.

@@ -115,8 +115,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [
       {
         file: 'src/backup/repository/backup-source.ts',
-        was: 'return timeMs;',
-        becomes: 'return undefined;',
+        was: 'clockMs: () => backupTimeMs(client, reach),',
+        becomes: 'clockMs: async () => undefined,',
       },
     ],
   },

@@ -17,6 +17,19 @@ export const brokenFounding: readonly BrokenVersion[] = [
     ],
   },
   {
+    name: 'format-adopted-early',
+    bug: 'an upgraded node adopts the newest storage format while other members still run the previous release',
+    repeats: 'upgrades that rule out a rollback as soon as the first node starts',
+    profile: 'upgrade',
+    patches: [
+      {
+        file: 'src/membership/core/storage-format.ts',
+        was: 'Math.min(own.reads, ...others.map(({ reads }) => reads))',
+        becomes: 'own.reads',
+      },
+    ],
+  },
+  {
     name: 'founding-ignores-accepted',
     bug: 'a proposer founds a cluster with its own UID, although the voters have accepted another',
     repeats: 'split brain during bootstrap',
