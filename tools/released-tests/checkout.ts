@@ -24,6 +24,9 @@ export * from ${current('test/support/clusters/local-nodes.ts')};
 export const { startLocalNode, startLocalNodes } = localNodesWith(clientsOf);
 export const quickGossip = { interval_ms: 100 };
 `,
+  // A test imitates a full node by mocking these two classes.
+  'src/grpc-server/admission.ts': `export * from ${current('src/grpc-server/admission.ts')};\n`,
+  'src/grpc-server/handlers/message-sender.ts': `export * from ${current('src/grpc-server/handlers/message-sender.ts')};\n`,
   // Without a bundle, the tests run src/main.ts.
   'test/support/compile-once.ts': 'export default () => {};\n',
 };

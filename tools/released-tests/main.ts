@@ -16,6 +16,7 @@ import { extractFromRelease, previousCommit, previousRelease } from '../releases
 import { candidatesIn, runAcceptance } from './acceptance.ts';
 import { withCurrentServer } from './checkout.ts';
 import { runConformance } from './conformance.ts';
+import { expectedDifferences } from './expected-differences.ts';
 import type { Outcome } from './outcome.ts';
 import { comparePrograms } from './programs.ts';
 
@@ -53,17 +54,29 @@ async function run(): Promise<Outcome[]> {
     : await runConformance(checkout.path, clients, options.only);
 }
 
+function problemOf(outcome: Outcome): string[] {
+  const name = outcome.client === undefined ? outcome.test : `${outcome.test} (${outcome.client})`;
+  const expected = expectedDifferences[outcome.test];
+  switch (outcome.kind) {
+    case 'not-run':
+      return [`NOT RUN ${name}`];
+    case 'passed':
+      return expected === undefined ? [] : [`PASSED ${name}, although it is listed as a difference`];
+    case 'failed':
+      return expected?.test(outcome.failure) ? [] : [`BREAK ${name}\n${outcome.failure}`];
+  }
+}
+
 async function check(): Promise<void> {
   const outcomes = await run();
-  for (const outcome of outcomes) {
-    const name = outcome.client === undefined ? outcome.test : `${outcome.test} (${outcome.client})`;
-    if (outcome.kind === 'not-run') say(`NOT RUN ${name}`);
-    if (outcome.kind === 'failed') say(`BREAK ${name}\n${outcome.failure}`.replaceAll('\n', '\n  '));
-  }
+  const problems = outcomes.length === 0 ? ['No test ran.'] : outcomes.flatMap(problemOf);
+  for (const problem of problems) say(problem.replaceAll('\n', '\n  '));
   const passed = outcomes.filter(({ kind }) => kind === 'passed').length;
   const seconds = Math.round(process.uptime());
-  say(`${previousRelease} ${part}: ${passed} of ${outcomes.length} passed in ${seconds} s.`);
-  if (passed === 0 || passed < outcomes.length) process.exitCode = 1;
+  say(
+    `${previousRelease} ${part}: ${passed} of ${outcomes.length} passed in ${seconds} s. Problems: ${problems.length}.`,
+  );
+  if (problems.length > 0) process.exitCode = 1;
 }
 
 await (options.list ? list() : check());

@@ -1,0 +1,12 @@
+/**
+ * The tests of the previous release that fail because of a deliberate change, each with the only way in which it may fail. Any other
+ * failure is a break, which must be fixed in the server.
+ */
+export const expectedDifferences: Readonly<Record<string, RegExp>> = {
+  // No request waits for a storage format anymore. The test's last step imitates such a wait, and expects NOT_READY.
+  'test/integration/errors.test.ts > errors for replicas that hang, fail or are down':
+    /- +"reason": "NOT_READY",\n\+ +"reason": "NOT_ENOUGH_REPLICAS"/,
+  // This test collects the reasons that the other tests of its file have produced, so it misses that one.
+  'test/integration/errors.test.ts > the tests above produced every error reason':
+    /^(?!.*\n[-+] +"(?!NOT_READY")).*\n- +"NOT_READY"/s,
+};
