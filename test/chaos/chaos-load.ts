@@ -9,7 +9,7 @@ import { linearizableKeys } from '../checkers/linearizable-keys.ts';
 import { type RestingNode, resourcesAtRest } from '../checkers/resources-at-rest.ts';
 import { clusterId, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
-import { WorkloadClient, type WorkloadClientDependencies, type WorkloadPlan } from '../workload/client.ts';
+import { WorkloadClient, type WorkloadClientDependencies } from '../workload/client.ts';
 import type { ClientTransport } from '../workload/client-transport.ts';
 import { finalReads } from '../workload/final-reads.ts';
 import { GrpcTransport } from '../workload/grpc-transport.ts';
@@ -110,7 +110,7 @@ export class ChaosLoad {
   }
 
   /** Waits for the previous round's clients to finish, then starts new ones. */
-  async startRound(round: number, overrides: Pick<WorkloadPlan, 'avoidsTouches'> = {}): Promise<void> {
+  async startRound(round: number): Promise<void> {
     await this.stop();
     // Share connections. Otherwise a node failure would cause a reconnect storm that slows down the node's restart.
     const sets = Array.from({ length: connectionSets }, () => this.#connections());
@@ -125,9 +125,7 @@ export class ChaosLoad {
       ...roundClients(round, random, pauseMs),
       ...(linearizable ? linearizers(round, random) : []),
     ];
-    this.#clients = plans.map(
-      (plan, index) => new WorkloadClient({ ...plan, ...overrides }, dependencies(index)),
-    );
+    this.#clients = plans.map((plan, index) => new WorkloadClient(plan, dependencies(index)));
     this.#running = Promise.all(this.#clients.map((client) => client.run().catch(this.#noteSenseless)));
   }
 

@@ -73,10 +73,10 @@ async function upgradeFrom(founder: Release, options: CampaignOptions): Promise<
       isNew ? { linearizable: linearizableBucket.name } : {},
     );
   // With one member down, each restart costs some keys their quorum, so the application starts only afterward.
-  const hasMemberDown = nodes >= 5;
+  const hasMemberDown = isNew && nodes >= 5;
   await using early = hasMemberDown ? undefined : startApplication();
-  // Below format 14, the previous release copies the value in a touch, which can undo a put.
-  await load.startRound(1, { avoidsTouches: !isNew });
+  // The checked clients send TTLs and touches, for which the previous release would leave an old format. They start in the next round.
+  if (isNew) await load.startRound(1);
   await using transactions = isNew ? await startTransactions(cluster, options) : undefined;
   if (isNew) await changeWeight(cluster.node(0), 2);
   await early?.progress();
