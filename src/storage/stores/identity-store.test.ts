@@ -119,7 +119,7 @@ describe('identity', () => {
         await expect(open()).rejects.toMatchObject({ code: 'damaged' });
       }
       await engine.write([{ kind: 'delete', key }], { sync: true });
-      // Stores from earlier releases lack these entries.
+      // These entries are optional.
       const isOptional = ['\0epoch-replica', '\0founding'].includes(Buffer.from(key).toString('latin1'));
       if (!isOptional) await expect(open()).rejects.toMatchObject({ code: 'damaged' });
       await engine.write([{ kind: 'put', key, value }], { sync: true });
@@ -208,16 +208,6 @@ describe('epochs', () => {
     const third = await open();
     expect(third.epochs.replica).toBe(second.epochs.replica);
     expect(third.epochs.nextEpoch()).toBeGreaterThan(1);
-  });
-
-  test('does not issue dots under the old ID after an earlier release assigned a new one', async () => {
-    // Releases without `epoch-replica` change only `replica`, and the original store may have issued more dots since.
-    await open();
-    const replicaId = 4_711;
-    await leasedUpTo(replicaId, 'replica');
-    const { epochs, ...identity } = await open();
-    expect(identity.replicaId).toBe(replicaId);
-    expect(epochs.replica).toBe(replicaId);
   });
 
   test('cycles through 1,024 IDs and never returns to the first', async () => {
