@@ -150,7 +150,7 @@ module.exports = {
       comment:
         'peer-link only transports messages between nodes: node/ supplies the handlers through an interface',
       from: sources('^src/peer-link/'),
-      to: outside('peer-link|http2|tls|gen|config|observe|env|core'),
+      to: outside('peer-link|http2|tls|previous-release|gen|config|observe|env|core'),
     },
     {
       name: 'services-know-no-grpc-server',
