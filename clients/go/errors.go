@@ -48,8 +48,7 @@ var (
 	ErrInvalidRequest error = reasonError(ReasonInvalidRequest)
 	// ErrBucketUnknown means that the bucket does not exist.
 	ErrBucketUnknown error = reasonError(ReasonBucketUnknown)
-	// ErrNotReady means that the cluster isn't ready for this kind of request. No request currently fails for this
-	// reason.
+	// ErrNotReady means that the node isn't serving requests yet. Only the HTTP API returns this reason.
 	ErrNotReady error = reasonError(ReasonNotReady)
 	// ErrResumeInvalid means that a resume token is corrupt, or belongs to another key range or cluster. Start over
 	// without a token.

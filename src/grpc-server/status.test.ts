@@ -270,7 +270,8 @@ test('docs/reference/errors.md matches every failure and lists every reason', ()
     .map((line) => line.split('|').map((cell) => cell.trim()))
     .filter((row) => row[2] !== 'Code');
   const documented = cells.map((row) => row.slice(2, 5).join(' | '));
-  const inCode = all.map(rowsOf).concat('INTERNAL | - | UNKNOWN');
+  // A bug and the HTTP API's status 503 have no `Failure`.
+  const inCode = all.map(rowsOf).concat('INTERNAL | - | UNKNOWN', 'UNAVAILABLE | NOT_READY | NOT_APPLIED');
   expect(new Set(documented)).toEqual(new Set(inCode));
   const reasons = Object.values(ErrorReason).filter((value) => value > 0);
   expect(new Set(cells.map((row) => row[3]).filter((reason) => reason !== '-'))).toEqual(

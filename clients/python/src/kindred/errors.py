@@ -44,7 +44,7 @@ class Reason(enum.Enum):
     OPERATION_UNKNOWN = 26
     OPERATION_RUNNING = 27
     NOT_READY = 28
-    """The cluster isn't ready for this kind of request. No request currently fails for this reason."""
+    """The node isn't serving requests yet. Only the HTTP API returns this reason."""
     RESUME_INVALID = 29
     REQUEST_FORGOTTEN = 30
     """The retry came too late to determine whether the first attempt was applied."""

@@ -522,8 +522,8 @@ export const ErrorReason = {
    */
   ERROR_REASON_OPERATION_RUNNING: 27,
   /**
-   * ERROR_REASON_NOT_READY - The cluster isn't ready for this kind of request. No request currently fails for this reason. Code:
-   * `FAILED_PRECONDITION`.
+   * ERROR_REASON_NOT_READY - The node isn't serving requests yet. Only the HTTP API returns this reason. Retry, or use another node. Code:
+   * `UNAVAILABLE`.
    */
   ERROR_REASON_NOT_READY: 28,
   /**

@@ -428,8 +428,8 @@ const (
 	// The node is already running the maximum number of operations of this kind: one repair, eight barriers, or one range
 	// deletion for each identity and bucket. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
 	ErrorReason_ERROR_REASON_OPERATION_RUNNING ErrorReason = 27
-	// The cluster isn't ready for this kind of request. No request currently fails for this reason. Code:
-	// `FAILED_PRECONDITION`.
+	// The node isn't serving requests yet. Only the HTTP API returns this reason. Retry, or use another node. Code:
+	// `UNAVAILABLE`.
 	ErrorReason_ERROR_REASON_NOT_READY ErrorReason = 28
 	// A resume token is corrupt, or belongs to a different request or cluster. Start over without a token. Code:
 	// `INVALID_ARGUMENT`.

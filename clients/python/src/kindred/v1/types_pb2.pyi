@@ -332,8 +332,8 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     deletion for each identity and bucket. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
     """
     ERROR_REASON_NOT_READY: _ErrorReason.ValueType  # 28
-    """The cluster isn't ready for this kind of request. No request currently fails for this reason. Code:
-    `FAILED_PRECONDITION`.
+    """The node isn't serving requests yet. Only the HTTP API returns this reason. Retry, or use another node. Code:
+    `UNAVAILABLE`.
     """
     ERROR_REASON_RESUME_INVALID: _ErrorReason.ValueType  # 29
     """A resume token is corrupt, or belongs to a different request or cluster. Start over without a token. Code:
@@ -442,8 +442,8 @@ ERROR_REASON_OPERATION_RUNNING: ErrorReason.ValueType  # 27
 deletion for each identity and bucket. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
 """
 ERROR_REASON_NOT_READY: ErrorReason.ValueType  # 28
-"""The cluster isn't ready for this kind of request. No request currently fails for this reason. Code:
-`FAILED_PRECONDITION`.
+"""The node isn't serving requests yet. Only the HTTP API returns this reason. Retry, or use another node. Code:
+`UNAVAILABLE`.
 """
 ERROR_REASON_RESUME_INVALID: ErrorReason.ValueType  # 29
 """A resume token is corrupt, or belongs to a different request or cluster. Start over without a token. Code:

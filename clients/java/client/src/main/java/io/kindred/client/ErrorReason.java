@@ -58,6 +58,6 @@ public enum ErrorReason {
   WRITER_EXPIRED,
   /** The resume token is corrupt or belongs to another range or cluster. Restart without it. */
   RESUME_INVALID,
-  /** The cluster isn't ready for this kind of request. No request currently fails this way. */
+  /** The node isn't serving requests yet. Only the HTTP API returns this reason. */
   NOT_READY
 }
