@@ -1,7 +1,8 @@
 import { Metadata } from 'nice-grpc';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { clientsOf, failureOf, startClientPort } from '../../test/support/grpc/client-port.ts';
+import { portForTest } from '../../test/support/grpc/connected-port.ts';
 import { newToken } from '../cli/new-token.ts';
 import type { AccessPolicy, AccessToken, Identity } from '../core/cluster-map/access-policy.ts';
 import type { CallerRights, PresentedCredentials } from '../grpc-server/core/caller-rights.ts';
@@ -166,12 +167,8 @@ test.each(['own', 'node'] as const)(
   'a watch ends when its permission is revoked (HTTP/2: %s)',
   async (http2) => {
     const world = new World();
-    const port = await startClientPort({ access: world.controlled(), http2 });
-    const { channel, topology } = clientsOf(port.address);
-    onTestFinished(async () => {
-      channel.close();
-      await port.stop();
-    });
+    const { port, clients } = await portForTest({ access: world.controlled(), http2 });
+    const { topology } = clients;
     const rejected = await failureOf((options) => topology.getTopology({}, options));
     expect(rejected).toMatchObject({
       code: 16,
@@ -223,12 +220,8 @@ test.each(['own', 'node'] as const)('calls wait until a new JWT is verified (HTT
         ? { kind: 'valid', identity: text.split('.')[0] as string, untilMicros: Number.POSITIVE_INFINITY }
         : undefined,
   };
-  const port = await startClientPort({ access: world.controlled(), http2 });
-  const { channel, keyValue } = clientsOf(port.address);
-  onTestFinished(async () => {
-    channel.close();
-    await port.stop();
-  });
+  const { clients } = await portForTest({ access: world.controlled(), http2 });
+  const { keyValue } = clients;
   const metadata = (text: string) => ({ metadata: new Metadata({ authorization: `Bearer ${text}` }) });
   const key = { key: Buffer.from('k') };
   await keyValue.put({ key, value: { data: Buffer.alloc(100) } }, metadata('alice.1'));

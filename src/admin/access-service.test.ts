@@ -4,11 +4,17 @@ import { OperationError } from '../core/failure.ts';
 import type { Clock } from '../env/env.ts';
 import { type AccessDependencies, accessService } from './access-service.ts';
 
+const proposed: unknown[] = [];
 const { handlers } = accessService(
   partial<AccessDependencies>({
     clock: partial<Clock>({ wallMicros: () => 0 }),
     confirmedTime: () => ({ kind: 'unconfirmed', reason: '' }),
-    administration: { changeAccess: () => Promise.reject(new Error('the change was proposed')) },
+    administration: {
+      changeAccess(changes) {
+        proposed.push(...changes);
+        return Promise.reject(new Error('the change was proposed'));
+      },
+    },
   }),
 );
 
@@ -31,22 +37,10 @@ test.each([
 });
 
 test('the last instant of the year 9999 is not rounded up to the year 10000', async () => {
-  const proposed: unknown[] = [];
-  const service = accessService(
-    partial<AccessDependencies>({
-      clock: partial<Clock>({ wallMicros: () => 0 }),
-      confirmedTime: () => ({ kind: 'unconfirmed', reason: '' }),
-      administration: {
-        changeAccess(changes) {
-          proposed.push(...changes);
-          return Promise.reject(new Error('the change was proposed'));
-        },
-      },
-    }),
-  );
+  proposed.length = 0;
   const expireTime = { seconds: 253_402_300_799, nanos: 999_999_000 };
   const change = { $case: 'token', value: { id: '', identity: '', hash: new Uint8Array(0), expireTime } };
-  await expect(service.handlers['changeAccess']({ changes: [{ change }] }, {})).rejects.toThrow('proposed');
+  await expect(handlers['changeAccess']({ changes: [{ change }] }, {})).rejects.toThrow('proposed');
   expect(proposed).toMatchObject([{ token: { expiresAt: Date.UTC(9999, 11, 31, 23, 59, 59) * 1000 } }]);
 });
 

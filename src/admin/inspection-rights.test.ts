@@ -1,18 +1,11 @@
 /** Tests callers that have inspect permission but not read permission. */
 
-import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest';
-import {
-  type ClientPort,
-  type Clients,
-  clientsOf,
-  startClientPort,
-} from '../../test/support/grpc/client-port.ts';
+import { afterAll, beforeEach, expect, test } from 'vitest';
+import { connectedPort } from '../../test/support/grpc/connected-port.ts';
 import { nodeId, replicaId } from '../core/identity.ts';
 import type { CallerRights } from '../grpc-server/core/caller-rights.ts';
 import { encodeValue } from '../key-value/stored-value.ts';
 
-let port: ClientPort;
-let clients: Clients;
 let mayRead = false;
 const asked: unknown[] = [];
 const rights: CallerRights = {
@@ -33,15 +26,11 @@ const rights: CallerRights = {
   describe: () => ({ identity: 'watcher', roles: [], mode: 'enforce', problem: '' }),
 };
 
-beforeAll(async () => {
-  port = await startClientPort({ access: { verify: () => undefined, rightsOf: () => rights } });
-  clients = clientsOf(port.address);
+const { port, clients, close } = await connectedPort({
+  access: { verify: () => undefined, rightsOf: () => rights },
 });
 beforeEach(() => void asked.splice(0));
-afterAll(async () => {
-  clients.channel.close();
-  await port.stop();
-});
+afterAll(close);
 
 test('metadata and content type require read permission', async () => {
   const value = { data: Buffer.from('x'), contentType: 'text/secret', metadata: { owner: 'alice' } };

@@ -1,38 +1,30 @@
 /** Tests OperationService through a real gRPC server. */
 
-import { createChannel, createClientFactory, type Metadata } from 'nice-grpc';
+import type { Metadata } from 'nice-grpc';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { until } from '../../test/support/clusters/real-cluster.ts';
-import { partial } from '../../test/support/fakes/partial.ts';
 import {
   type ClientPort,
   clientsOf,
   failureOf,
   startClientPort,
-  testBucket,
 } from '../../test/support/grpc/client-port.ts';
 import { memoryScans } from '../../test/support/services/memory-scans.ts';
+import { bucketOf, wiredNode } from '../../test/support/services/wired-node.ts';
 import { nodeId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { unthrottled } from '../core/rate-limit/throttle.ts';
-import { systemEnv } from '../env/system-env.ts';
-import { descriptors } from '../gen/descriptors.ts';
 import {
   type LongRunning,
   LongRunning_State,
   type OperationServiceClient,
-  OperationServiceDefinition,
 } from '../gen/kindred/v1/operation.ts';
 import { ErrorReason } from '../gen/kindred/v1/types.ts';
-import { Admission } from '../grpc-server/admission.ts';
-import { type ClientServer, startServer } from '../grpc-server/server.ts';
-import type { Peers } from '../membership/peers.ts';
-import { Operations } from '../repair/operations.ts';
-import type { BarrierDependencies } from '../repair/regions/barrier.ts';
+import type { Operations } from '../repair/operations.ts';
 import { MemberRequests } from './member-requests.ts';
 import { operationService } from './operation-service.ts';
 
-let server: ClientServer;
+let port: ClientPort;
 let client: OperationServiceClient;
 let operations: Operations;
 let closeChannel: () => void;
@@ -42,11 +34,11 @@ let keys: ClientPort;
 let exchanges = 0;
 
 beforeAll(async () => {
-  const env = systemEnv();
-  operations = new Operations(
-    () => env.clock.wallMicros(),
-    () => {},
-  );
+  const node = await wiredNode({
+    members: ['n1', 'n2', 'n3'],
+    buckets: [bucketOf('default', 3), bucketOf('carts', 3)],
+  });
+  operations = node.operations;
   const peer = nodeId('n2');
   const antiEntropy = {
     pairs: () => [{ peer, replication: stableOwnerClass(3), partitions: 8 }],
@@ -57,20 +49,11 @@ beforeAll(async () => {
     },
   };
   keys = await startClientPort();
-  const self = nodeId('n1');
-  const alone = { self, env, peers: partial<Peers>({}), isFailed: () => false };
   const service = operationService({
-    self,
-    members: new MemberRequests({ ...alone, layout: partial({ self: partial({ id: self }), members: [] }) }),
-    env,
-    operations,
-    repair: { env, antiEntropy, throttle: unthrottled },
-    layout: partial({
-      buckets: new Map([['carts', { ...testBucket, name: 'carts' }]]),
-      ownerClassOf: () => stableOwnerClass(3),
-    }),
-    // The cluster has no regions, so every barrier is rejected before it starts.
-    barrier: { layout: { members: [] } } as unknown as BarrierDependencies,
+    ...node,
+    members: new MemberRequests({ ...node, isFailed: () => false }),
+    repair: { env: node.env, antiEntropy, throttle: unthrottled },
+    barrier: { ...node, steps: node.barrierSteps },
     deletions: {
       node: keys.keyValue.node,
       operations: keys.keyValue.operations,
@@ -78,43 +61,18 @@ beforeAll(async () => {
       throttle: unthrottled,
     },
   });
-  server = await startServer(
-    {
-      env,
-      admission: new Admission({ env }, { requestsInFlightMax: 100, bytesInFlightMax: 1e6 }),
-      services: [service],
-      descriptors,
-      reportIncident: (error) => {
-        throw error;
-      },
-      rejected: () => {},
-    },
-    {
-      host: '127.0.0.1',
-      http2: 'own',
-      port: 0,
-      messageBytesMax: 1e6,
-      headerBytesMax: 8192,
-      queueMsMax: 1_000,
-      streamsPerConnectionMax: 16,
-      connectionsMax: 10,
-      connectionIdleMs: 300_000,
-      connectionAgeMs: 3_600_000,
-      requestMs: 100_000,
-      requestMsMax: 200_000,
-      deadlineMarginMs: 20,
-    },
-  );
-  const channel = createChannel(`127.0.0.1:${server.port}`);
-  client = createClientFactory().create(OperationServiceDefinition, channel);
+  port = await startClientPort({ services: [service] });
+  const { channel, operation } = clientsOf(port.address);
+  client = operation;
   closeChannel = () => channel.close();
 });
 
 afterAll(async () => {
   await operations.stop();
   closeChannel();
-  await server.close();
+  await port.stop();
   await keys.stop();
+  expect(port.incidents).toEqual([]);
 });
 
 test('a repair reports its scope, and a second repair is rejected with the ID of the first', async () => {

@@ -1,37 +1,27 @@
 /** Tests the bucket, topology and diagnostic services through a real client. */
 
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, expect, test } from 'vitest';
 import {
-  type ClientPort,
   type Clients,
   clientsOf,
   failureOf,
   startClientPort,
   testBucket,
 } from '../../test/support/grpc/client-port.ts';
+import { connectedPort } from '../../test/support/grpc/connected-port.ts';
 import type { ReplicaView } from '../coordinator/operation.ts';
 import type { Version, VersionedRecord } from '../core/causality/record.ts';
 import { nodeId, replicaId } from '../core/identity.ts';
 import { encodeValue } from '../key-value/stored-value.ts';
 import { explain } from './diagnostic-service.ts';
 
-let port: ClientPort;
-let clients: Clients;
-
-beforeAll(async () => {
-  port = await startClientPort({
-    buckets: [
-      { ...testBucket, name: 'a', conflictPolicy: 'last-write-wins', ttlMs: 1500 },
-      { ...testBucket, name: 'z', blindWrite: 'reject', durability: 'buffered', readLevel: 'one' },
-    ],
-  });
-  clients = clientsOf(port.address);
+const { port, clients, close } = await connectedPort({
+  buckets: [
+    { ...testBucket, name: 'a', conflictPolicy: 'last-write-wins', ttlMs: 1500 },
+    { ...testBucket, name: 'z', blindWrite: 'reject', durability: 'buffered', readLevel: 'one' },
+  ],
 });
-
-afterAll(async () => {
-  clients.channel.close();
-  await port.stop();
-});
+afterAll(close);
 
 test('a bucket shows its effective settings', async () => {
   const { bucket } = await clients.buckets.getBucket({ name: 'a' });

@@ -1,7 +1,8 @@
 import { status } from '@grpc/grpc-js';
 import { Metadata } from 'nice-grpc';
-import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { clientsOf, failureOf, startClientPort } from '../../test/support/grpc/client-port.ts';
+import { describe, expect, test, vi } from 'vitest';
+import { failureOf } from '../../test/support/grpc/client-port.ts';
+import { portForTest } from '../../test/support/grpc/connected-port.ts';
 import { AccessControl } from '../access/access-control.ts';
 import type { VerifiedToken } from '../access/core/identify-caller.ts';
 import { systemEnv } from '../env/system-env.ts';
@@ -35,17 +36,13 @@ describe.for(['own', 'node'] as const)('HTTP/2: %s', (http2) => {
       { trustLoopback: false },
     );
     const tracer = { request: vi.fn(), peerCall: vi.fn() };
-    const port = await startClientPort({
+    const { port, clients } = await portForTest({
       access,
       tracer,
       http2,
       streamsPerConnectionMax: 2_000,
     });
-    const { channel, keyValue } = clientsOf(port.address);
-    onTestFinished(async () => {
-      channel.close();
-      await port.stop();
-    });
+    const { keyValue } = clients;
     const verify = (token: VerifiedToken): void => {
       result = token;
       verification.resolve();

@@ -1,15 +1,14 @@
 import { gzipSync } from 'node:zlib';
 import { Metadata } from 'nice-grpc';
-import { afterEach, expect, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { withManualClock } from '../../test/support/fakes/manual-clock.ts';
 import {
   type ClientPort,
   type ClientPortOptions,
   type Clients,
-  clientsOf,
   failureOf,
-  startClientPort,
 } from '../../test/support/grpc/client-port.ts';
+import { portForTest, stillWorks } from '../../test/support/grpc/connected-port.ts';
 import { getRequest, rawCall } from '../../test/support/grpc/raw-call.ts';
 import {
   callHeaders,
@@ -27,22 +26,11 @@ let port: ClientPort;
 let clients: Clients;
 
 async function start(options: ClientPortOptions = {}): Promise<void> {
-  port = await startClientPort(options);
-  clients = clientsOf(port.address);
+  ({ port, clients } = await portForTest(options));
 }
-
-afterEach(async () => {
-  clients.channel.close();
-  await port.stop();
-});
 
 const key = { key: Buffer.from('k') };
 const value = { data: Buffer.from('x') };
-
-async function stillWorks(): Promise<void> {
-  await clients.keyValue.put({ key, value });
-  expect((await clients.keyValue.get({ key })).state).toBe(1);
-}
 
 /** Starts a port whose operations wait in virtual time until their deadline and then fail, as the coordinator's do. */
 async function startUnresponsive(options: ClientPortOptions = {}): Promise<number[]> {
@@ -92,7 +80,7 @@ test.each(['', 'abc', '-1S', '99999999999S', '1', '1 S', '2147484S', '9999999M',
     await start();
     const response = await rawCall(port.address, { 'grpc-timeout': timeout }, grpcMessage(getRequest));
     expect(['0', '4', '13']).toContain(response.grpcStatus);
-    await stillWorks();
+    await stillWorks(clients);
   },
 );
 
@@ -133,7 +121,7 @@ test.each(['own', 'node'] as const)('%s HTTP/2: a late response keeps its detail
   const head = callHeaders('/kindred.v1.KeyValueService/Get', [['grpc-timeout', '0n']]);
   // The request follows a whole other call, so its deadline has long passed.
   client.send(frameTypes.headers, endHeaders, 1, head);
-  await stillWorks();
+  await stillWorks(clients);
   client.send(frameTypes.data, endStream, 1, grpcMessage(getRequest));
   await expect.poll(() => client.headers.at(-1)?.['grpc-status']).toBe('4');
   expect(client.headers.at(-1)).toHaveProperty('grpc-status-details-bin');
@@ -154,7 +142,7 @@ test.each(['own', 'node'] as const)('%s HTTP/2: accepts a deadline that is a mon
     }
   })();
   await expect.poll(() => seen.length).toBe(1);
-  await stillWorks();
+  await stillWorks(clients);
   port.see(['n2']);
   await watching;
 });

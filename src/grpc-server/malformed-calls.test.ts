@@ -5,15 +5,14 @@
 import { connect } from 'node:net';
 import { gzipSync } from 'node:zlib';
 import { Metadata } from 'nice-grpc';
-import { afterEach, describe, expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import {
   type ClientPort,
   type ClientPortOptions,
   type Clients,
-  clientsOf,
   failureOf,
-  startClientPort,
 } from '../../test/support/grpc/client-port.ts';
+import { portForTest, stillWorks } from '../../test/support/grpc/connected-port.ts';
 import { getRequest, rawCall } from '../../test/support/grpc/raw-call.ts';
 import { callHeaders, endHeaders, frameTypes, grpcMessage } from '../../test/support/grpc/raw-http2.ts';
 import { RawHttp2Client } from '../../test/support/grpc/raw-http2-client.ts';
@@ -24,22 +23,11 @@ let port: ClientPort;
 let clients: Clients;
 
 async function start(options: ClientPortOptions = {}): Promise<void> {
-  port = await startClientPort(options);
-  clients = clientsOf(port.address);
+  ({ port, clients } = await portForTest(options));
 }
-
-afterEach(async () => {
-  clients.channel.close();
-  await port.stop();
-});
 
 const key = { key: Buffer.from('k') };
 const value = { data: Buffer.from('x') };
-
-async function stillWorks(): Promise<void> {
-  await clients.keyValue.put({ key, value });
-  expect((await clients.keyValue.get({ key })).state).toBe(1);
-}
 
 test('accepts messages up to the limit, and rejects larger ones with RESOURCE_EXHAUSTED', async () => {
   await start({ messageBytesMax: 100_000 });
@@ -49,7 +37,7 @@ test('accepts messages up to the limit, and rejects larger ones with RESOURCE_EX
     clients.keyValue.put({ key, value: { data: Buffer.alloc(100_000) } }, options),
   );
   expect(above).toMatchObject({ code: 8, detail: { reason: 10, writeOutcome: 1 } });
-  await stillWorks();
+  await stillWorks(clients);
 });
 
 test('accepts headers up to the limit, and rejects larger ones with RESOURCE_EXHAUSTED and a detail', async () => {
@@ -67,7 +55,7 @@ test('accepts headers up to the limit, and rejects larger ones with RESOURCE_EXH
   for (let i = 0; i < 400; i++) many[`x-${i}`] = 'y'.repeat(30);
   const response = await rawCall(port.address, many, grpcMessage(getRequest));
   expect(response.grpcStatus === '8' || response.reset !== 0 || response.httpStatus === 431).toBe(true);
-  await stillWorks();
+  await stillWorks(clients);
 });
 
 /** Expands to 200 MB. Repeating one gzip member is much faster than compressing that much. */
@@ -95,7 +83,7 @@ test.each([
   await start();
   const response = await rawCall(port.address, headers, body);
   expect(expected).toContain(response.grpcStatus);
-  await stillWorks();
+  await stillWorks(clients);
   expect(port.incidents).toEqual([]);
 });
 
@@ -185,5 +173,5 @@ test('rejects non-gRPC requests at the HTTP level', async () => {
     garbage.on('close', () => resolve());
     garbage.resume();
   });
-  await stillWorks();
+  await stillWorks(clients);
 });

@@ -6,16 +6,15 @@ import { connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
 import { createClientFactory } from 'nice-grpc';
 import { HealthDefinition } from 'nice-grpc-server-health';
-import { afterEach, expect, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { withManualClock } from '../../test/support/fakes/manual-clock.ts';
 import {
   type ClientPort,
   type ClientPortOptions,
   type Clients,
-  clientsOf,
   failureOf,
-  startClientPort,
 } from '../../test/support/grpc/client-port.ts';
+import { portForTest, stillWorks } from '../../test/support/grpc/connected-port.ts';
 import { getRequest } from '../../test/support/grpc/raw-call.ts';
 import {
   callHeaders,
@@ -34,22 +33,11 @@ let port: ClientPort;
 let clients: Clients;
 
 async function start(options: ClientPortOptions = {}): Promise<void> {
-  port = await startClientPort(options);
-  clients = clientsOf(port.address);
+  ({ port, clients } = await portForTest(options));
 }
-
-afterEach(async () => {
-  clients.channel.close();
-  await port.stop();
-});
 
 const key = { key: Buffer.from('k') };
 const value = { data: Buffer.from('x') };
-
-async function stillWorks(): Promise<void> {
-  await clients.keyValue.put({ key, value });
-  expect((await clients.keyValue.get({ key })).state).toBe(1);
-}
 
 test('calls that are reset immediately cause no work', async () => {
   await start();
@@ -68,7 +56,7 @@ test('calls that are reset immediately cause no work', async () => {
   frames.push(frame(frameTypes.data, endStream, 401, grpcMessage(getRequest)));
   socket.write(Buffer.concat(frames));
   await expect.poll(() => port.coordination.reads).toBeGreaterThan(0);
-  await stillWorks();
+  await stillWorks(clients);
   socket.destroy();
   // One read is from the final call, and one is from `stillWorks`.
   expect(port.coordination.reads).toBe(2);
@@ -91,7 +79,7 @@ test('a full node rejects calls immediately with a retry delay', async () => {
   for (const resume of waiting) resume();
   await Promise.all(running);
   port.coordination.before = () => {};
-  await stillWorks();
+  await stillWorks(clients);
   expect(port.server.requestsInFlight).toBe(0);
   expect(port.server.bytesInFlight).toBe(0);
 });
@@ -167,7 +155,7 @@ test('the unread streams of one connection do not fail the calls of another', as
   const silent = neverReading('BatchGet', BatchGetRequest.encode(batch).finish(), 100);
   await expect.poll(() => port.server.bytesInFlight).toBeGreaterThan(8 * mebibyte);
   expect(await Array.fromAsync(clients.keyValue.batchGet(batch))).not.toEqual([]);
-  await stillWorks();
+  await stillWorks(clients);
   silent.close();
   await expect.poll(() => port.server.bytesInFlight).toBe(0);
 });
@@ -225,7 +213,7 @@ test('an unread batch pauses after a few responses', async () => {
   const batch = BatchGetRequest.fromPartial({ keys: Array.from({ length: 500 }, () => key) });
   const silent = neverReading('BatchGet', BatchGetRequest.encode(batch).finish(), 1);
   await expect.poll(() => port.server.bytesInFlight).toBeGreaterThan(mebibyte);
-  await stillWorks();
+  await stillWorks(clients);
   expect(port.coordination.reads).toBeLessThan(40);
   silent.close();
   await expect.poll(() => port.server.requestsInFlight + port.server.bytesInFlight).toBe(0);
@@ -261,5 +249,5 @@ test('an overloaded node rejects late calls but still serves health checks', asy
   // A 100 ms burst is not rejected.
   expect(served).toBeGreaterThan(10);
   port.coordination.before = () => {};
-  await stillWorks();
+  await stillWorks(clients);
 });

@@ -2,15 +2,15 @@
 
 import { readFileSync } from 'node:fs';
 import { Metadata } from 'nice-grpc';
-import { afterEach, expect, test } from 'vitest';
+import { expect, test } from 'vitest';
 import {
   type ClientPort,
   type ClientPortOptions,
   type Clients,
   clientsOf,
   failureOf,
-  startClientPort,
 } from '../../test/support/grpc/client-port.ts';
+import { portForTest } from '../../test/support/grpc/connected-port.ts';
 import { getRequest, rawCall } from '../../test/support/grpc/raw-call.ts';
 import { grpcMessage } from '../../test/support/grpc/raw-http2.ts';
 import { PipelineRequest } from '../gen/kindred/v1/kv.ts';
@@ -19,14 +19,8 @@ let port: ClientPort;
 let clients: Clients;
 
 async function start(options: ClientPortOptions = {}): Promise<void> {
-  port = await startClientPort(options);
-  clients = clientsOf(port.address);
+  ({ port, clients } = await portForTest(options));
 }
-
-afterEach(async () => {
-  clients.channel.close();
-  await port.stop();
-});
 
 const key = { key: Buffer.from('k') };
 const value = { data: Buffer.from('x') };

@@ -3,16 +3,15 @@
 import { connect, type Socket } from 'node:net';
 import { createClientFactory } from 'nice-grpc';
 import { HealthDefinition } from 'nice-grpc-server-health';
-import { afterEach, expect, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { withLateTimers } from '../../test/support/fakes/late-timers.ts';
 import {
   type ClientPort,
   type ClientPortOptions,
   type Clients,
-  clientsOf,
   failureOf,
-  startClientPort,
 } from '../../test/support/grpc/client-port.ts';
+import { portForTest, stillWorks } from '../../test/support/grpc/connected-port.ts';
 import { getRequest, rawCall } from '../../test/support/grpc/raw-call.ts';
 import {
   callHeaders,
@@ -28,22 +27,11 @@ let port: ClientPort;
 let clients: Clients;
 
 async function start(options: ClientPortOptions = {}): Promise<void> {
-  port = await startClientPort(options);
-  clients = clientsOf(port.address);
+  ({ port, clients } = await portForTest(options));
 }
-
-afterEach(async () => {
-  clients.channel.close();
-  await port.stop();
-});
 
 const key = { key: Buffer.from('k') };
 const value = { data: Buffer.from('x') };
-
-async function stillWorks(): Promise<void> {
-  await clients.keyValue.put({ key, value });
-  expect((await clients.keyValue.get({ key })).state).toBe(1);
-}
 
 // ---- both HTTP/2 implementations ----
 
@@ -56,7 +44,7 @@ test.each(['own', 'node'] as const)(
   '%s HTTP/2: serves calls, streams, and clients without a header table',
   async (http2) => {
     await start({ http2 });
-    await stillWorks();
+    await stillWorks(clients);
     const found: number[] = [];
     const large = { data: Buffer.alloc(1_000_000, 'not the same everywhere') };
     await clients.keyValue.put({ key: { key: Buffer.from('large') }, value: large });
@@ -184,7 +172,7 @@ test('limits the number of streams per connection', async () => {
 
 test('immediately closes connections above the limit', async () => {
   await start({ connectionsMax: 3 });
-  await stillWorks();
+  await stillWorks(clients);
   const sockets: Socket[] = [];
   let closed = 0;
   for (let i = 0; i < 6; i++) {
@@ -198,7 +186,7 @@ test('immediately closes connections above the limit', async () => {
   expect(port.server.connections).toBe(3);
   for (const socket of sockets) socket.destroy();
   await expect.poll(() => port.server.connections).toBe(1);
-  await stillWorks();
+  await stillWorks(clients);
 });
 
 // ---- reflection --------------------------------------------------------------------------
@@ -257,6 +245,6 @@ test.each(['v1', 'v1alpha'])(
       const response = await rawCall(port.address, { ':path': path }, grpcMessage(Buffer.from(endless)));
       expect(response.grpcStatus).toBe('3');
     }
-    await stillWorks();
+    await stillWorks(clients);
   },
 );

@@ -1,6 +1,6 @@
 import { Metadata } from 'nice-grpc';
-import { expect, onTestFinished, test } from 'vitest';
-import { clientsOf, startClientPort } from '../../test/support/grpc/client-port.ts';
+import { expect, test } from 'vitest';
+import { portForTest } from '../../test/support/grpc/connected-port.ts';
 import { newParent } from '../../test/support/tracing/received-spans.ts';
 import { AccessControl } from '../access/access-control.ts';
 import { systemEnv } from '../env/system-env.ts';
@@ -16,7 +16,7 @@ test.each(['own', 'node'] as const)('%s HTTP/2: checks a token once, even if hea
     { trustLoopback: false },
   );
   const identified: unknown[] = [];
-  const port = await startClientPort({
+  const { clients } = await portForTest({
     http2,
     access: {
       verify: () => undefined,
@@ -26,11 +26,7 @@ test.each(['own', 'node'] as const)('%s HTTP/2: checks a token once, even if hea
       },
     },
   });
-  const { channel, keyValue } = clientsOf(port.address);
-  onTestFinished(async () => {
-    channel.close();
-    await port.stop();
-  });
+  const { keyValue } = clients;
   for (const authorization of ['Bearer a', 'Bearer a', 'Bearer a', 'Bearer b', 'Bearer b']) {
     const metadata = Metadata({ authorization, traceparent: newParent().traceparent });
     await keyValue.get({ key: { key: Buffer.from('k') } }, { metadata });

@@ -1,11 +1,7 @@
 import { randomBytes } from 'node:crypto';
-import { afterEach, beforeEach, expect, test } from 'vitest';
-import {
-  type ClientPort,
-  type Clients,
-  clientsOf,
-  startClientPort,
-} from '../../test/support/grpc/client-port.ts';
+import { beforeEach, expect, test } from 'vitest';
+import type { ClientPort, Clients } from '../../test/support/grpc/client-port.ts';
+import { portForTest } from '../../test/support/grpc/connected-port.ts';
 import { dataOf, text } from '../../test/support/services/key-value.ts';
 import { WriteOptions } from '../gen/kindred/v1/types.ts';
 import { itemRequestId } from './batch.ts';
@@ -14,13 +10,7 @@ let port: ClientPort;
 let clients: Clients;
 
 beforeEach(async () => {
-  port = await startClientPort();
-  clients = clientsOf(port.address);
-});
-
-afterEach(async () => {
-  clients.channel.close();
-  await port.stop();
+  ({ port, clients } = await portForTest());
 });
 
 test('BatchGet returns one result per key, matched by index', async () => {

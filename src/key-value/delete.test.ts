@@ -1,23 +1,12 @@
-import { afterEach, beforeEach, expect, test } from 'vitest';
-import {
-  type ClientPort,
-  type Clients,
-  clientsOf,
-  startClientPort,
-} from '../../test/support/grpc/client-port.ts';
+import { beforeEach, expect, test } from 'vitest';
+import type { Clients } from '../../test/support/grpc/client-port.ts';
+import { portForTest } from '../../test/support/grpc/connected-port.ts';
 import { dataOf, key, text } from '../../test/support/services/key-value.ts';
 
-let port: ClientPort;
 let clients: Clients;
 
 beforeEach(async () => {
-  port = await startClientPort();
-  clients = clientsOf(port.address);
-});
-
-afterEach(async () => {
-  clients.channel.close();
-  await port.stop();
+  ({ clients } = await portForTest());
 });
 
 test('a delete that is concurrent with a put is returned as a sibling', async () => {

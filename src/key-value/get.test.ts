@@ -1,12 +1,7 @@
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, test } from 'vitest';
 import { contextTokens } from '../../test/support/context-tokens.ts';
-import {
-  type ClientPort,
-  type Clients,
-  clientsOf,
-  failureOf,
-  startClientPort,
-} from '../../test/support/grpc/client-port.ts';
+import { type ClientPort, type Clients, failureOf } from '../../test/support/grpc/client-port.ts';
+import { portForTest } from '../../test/support/grpc/connected-port.ts';
 import { dataOf, key, text } from '../../test/support/services/key-value.ts';
 import type { Version, VersionedRecord } from '../core/causality/record.ts';
 import { replicaId } from '../core/identity.ts';
@@ -20,13 +15,7 @@ let port: ClientPort;
 let clients: Clients;
 
 beforeEach(async () => {
-  port = await startClientPort();
-  clients = clientsOf(port.address);
-});
-
-afterEach(async () => {
-  clients.channel.close();
-  await port.stop();
+  ({ port, clients } = await portForTest());
 });
 
 test('returns a context for a key that was never written', async () => {

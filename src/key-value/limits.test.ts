@@ -2,40 +2,25 @@
 
 import { readFileSync } from 'node:fs';
 import { Metadata } from 'nice-grpc';
-import { afterAll, beforeAll, expect, test } from 'vitest';
-import {
-  type ClientPort,
-  type Clients,
-  clientsOf,
-  failureOf,
-  startClientPort,
-  testBucket,
-} from '../../test/support/grpc/client-port.ts';
+import { afterAll, expect, test } from 'vitest';
+import { type Clients, failureOf, testBucket } from '../../test/support/grpc/client-port.ts';
+import { connectedPort } from '../../test/support/grpc/connected-port.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { BlindWrite, ConflictMode, ConsistencyLevel, Durability } from '../gen/kindred/v1/types.ts';
 import { reasonText } from '../grpc-server/status.ts';
 import { codeText } from '../grpc-server/status-code.ts';
 
-let port: ClientPort;
-let clients: Clients;
-
-beforeAll(async () => {
-  const system = systemEnv();
-  port = await startClientPort({
-    // The limits on expiry times are relative to this clock.
-    env: { ...system, clock: { ...system.clock, wallMicros: () => now * 1e6 } },
-    buckets: [
-      { ...testBucket, name: 'small', valueBytesMax: 10 },
-      { ...testBucket, name: 'a'.repeat(64) },
-    ],
-  });
-  clients = clientsOf(port.address);
+const now = Math.floor(Date.now() / 1000);
+const system = systemEnv();
+const { port, clients, close } = await connectedPort({
+  // The limits on expiry times are relative to this clock.
+  env: { ...system, clock: { ...system.clock, wallMicros: () => now * 1e6 } },
+  buckets: [
+    { ...testBucket, name: 'small', valueBytesMax: 10 },
+    { ...testBucket, name: 'a'.repeat(64) },
+  ],
 });
-
-afterAll(async () => {
-  clients.channel.close();
-  await port.stop();
-});
+afterAll(close);
 
 type Options = Parameters<Clients['keyValue']['get']>[1] & object;
 type Attempt = (options: Options) => Promise<unknown>;
@@ -111,7 +96,6 @@ function contextOf(length: number): Buffer {
 }
 
 const century = 100 * 365.25 * 86_400;
-const now = Math.floor(Date.now() / 1000);
 
 const cases: readonly Case[] = [
   {

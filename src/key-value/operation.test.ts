@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { Metadata } from 'nice-grpc';
-import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
+import { beforeEach, expect, onTestFinished, test } from 'vitest';
 import {
   type ClientPort,
   type Clients,
@@ -8,6 +8,7 @@ import {
   failureOf,
   startClientPort,
 } from '../../test/support/grpc/client-port.ts';
+import { portForTest } from '../../test/support/grpc/connected-port.ts';
 import { requestLimits } from '../../test/support/grpc/request-limits.ts';
 import { addSibling, key, text } from '../../test/support/services/key-value.ts';
 import type { AuditEvent } from '../access/audit-log.ts';
@@ -33,13 +34,7 @@ let port: ClientPort;
 let clients: Clients;
 
 beforeEach(async () => {
-  port = await startClientPort();
-  clients = clientsOf(port.address);
-});
-
-afterEach(async () => {
-  clients.channel.close();
-  await port.stop();
+  ({ port, clients } = await portForTest());
 });
 
 test('rejects an automatic gRPC retry of a write without a request ID', async () => {

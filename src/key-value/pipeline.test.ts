@@ -1,11 +1,6 @@
-import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
-import {
-  type ClientPort,
-  type Clients,
-  clientsOf,
-  failureOf,
-  startClientPort,
-} from '../../test/support/grpc/client-port.ts';
+import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
+import { type ClientPort, type Clients, failureOf } from '../../test/support/grpc/client-port.ts';
+import { portForTest } from '../../test/support/grpc/connected-port.ts';
 import { systemEnv } from '../env/system-env.ts';
 import type { OperationResult, PipelineRequest } from '../gen/kindred/v1/kv.ts';
 import { Pipeline } from './pipeline.ts';
@@ -23,13 +18,7 @@ beforeEach(async () => {
   const system = systemEnv();
   const clock = { ...system.clock, monotonicMs: () => frozenMs ?? system.clock.monotonicMs() + skippedMs };
   const env = { ...system, clock };
-  port = await startClientPort({ env, pipelineOperationsMax: 100, requestsInFlightMax: 150 });
-  clients = clientsOf(port.address);
-});
-
-afterEach(async () => {
-  clients.channel.close();
-  await port.stop();
+  ({ port, clients } = await portForTest({ env, pipelineOperationsMax: 100, requestsInFlightMax: 150 }));
 });
 
 type Request = Parameters<Clients['keyValue']['pipeline']>[0] extends AsyncIterable<infer R> ? R : never;

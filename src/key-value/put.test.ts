@@ -1,30 +1,17 @@
 import fc from 'fast-check';
-import { afterEach, beforeEach, expect, test } from 'vitest';
-import {
-  type ClientPort,
-  type Clients,
-  clientsOf,
-  failureOf,
-  startClientPort,
-  testBucket,
-} from '../../test/support/grpc/client-port.ts';
+import { beforeEach, expect, test } from 'vitest';
+import { type Clients, failureOf, testBucket } from '../../test/support/grpc/client-port.ts';
+import { portForTest } from '../../test/support/grpc/connected-port.ts';
 import { addSibling, dataOf, key, text } from '../../test/support/services/key-value.ts';
 import { BlindWrite, ConsistencyLevel, Value } from '../gen/kindred/v1/types.ts';
 import { encodeValue } from './stored-value.ts';
 
-let port: ClientPort;
 let clients: Clients;
 
 beforeEach(async () => {
-  port = await startClientPort({
+  ({ clients } = await portForTest({
     buckets: [{ ...testBucket, name: 'short', ttlMs: 3_600_000, valueBytesMax: 10, siblingsMax: 2 }],
-  });
-  clients = clientsOf(port.address);
-});
-
-afterEach(async () => {
-  clients.channel.close();
-  await port.stop();
+  }));
 });
 
 test('put, get, overwrite, delete, re-create', async () => {

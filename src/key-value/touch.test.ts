@@ -1,12 +1,12 @@
 import { randomBytes } from 'node:crypto';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, test } from 'vitest';
 import {
   type ClientPort,
   type Clients,
-  clientsOf,
   failureOf,
   startClientPort,
 } from '../../test/support/grpc/client-port.ts';
+import { portForTest } from '../../test/support/grpc/connected-port.ts';
 import { addSibling, dataOf, key, text } from '../../test/support/services/key-value.ts';
 import { OperationError } from '../core/failure.ts';
 import { replicaId } from '../core/identity.ts';
@@ -16,13 +16,7 @@ let port: ClientPort;
 let clients: Clients;
 
 beforeEach(async () => {
-  port = await startClientPort();
-  clients = clientsOf(port.address);
-});
-
-afterEach(async () => {
-  clients.channel.close();
-  await port.stop();
+  ({ port, clients } = await portForTest());
 });
 
 test('touch changes the expiry and nothing else', async () => {

@@ -1,26 +1,14 @@
-import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
-import {
-  type ClientPort,
-  type Clients,
-  clientsOf,
-  failureOf,
-  startClientPort,
-} from '../../test/support/grpc/client-port.ts';
+import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
+import { type Clients, clientsOf, failureOf, startClientPort } from '../../test/support/grpc/client-port.ts';
+import { portForTest } from '../../test/support/grpc/connected-port.ts';
 import { key, text } from '../../test/support/services/key-value.ts';
 import { systemEnv } from '../env/system-env.ts';
 import type { Change } from '../gen/kindred/v1/kv.ts';
 
-let port: ClientPort;
 let clients: Clients;
 
 beforeEach(async () => {
-  port = await startClientPort();
-  clients = clientsOf(port.address);
-});
-
-afterEach(async () => {
-  clients.channel.close();
-  await port.stop();
+  ({ clients } = await portForTest());
 });
 
 type Action = NonNullable<Change['change']>;

@@ -1,12 +1,7 @@
 import { randomBytes } from 'node:crypto';
-import { afterEach, beforeEach, expect, test } from 'vitest';
-import {
-  type ClientPort,
-  type Clients,
-  clientsOf,
-  failureOf,
-  startClientPort,
-} from '../../test/support/grpc/client-port.ts';
+import { beforeEach, expect, test } from 'vitest';
+import { type ClientPort, type Clients, failureOf } from '../../test/support/grpc/client-port.ts';
+import { portForTest } from '../../test/support/grpc/connected-port.ts';
 import { key, text } from '../../test/support/services/key-value.ts';
 import { OperationError } from '../core/failure.ts';
 import { recordKeyOf } from '../core/layout/record-key.ts';
@@ -15,13 +10,7 @@ let port: ClientPort;
 let clients: Clients;
 
 beforeEach(async () => {
-  port = await startClientPort();
-  clients = clientsOf(port.address);
-});
-
-afterEach(async () => {
-  clients.channel.close();
-  await port.stop();
+  ({ port, clients } = await portForTest());
 });
 
 test('a request ID deduplicates a retry and lets the client look up the outcome', async () => {

@@ -2,40 +2,19 @@
 
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
-import { idleDisk } from '../../test/support/fakes/healthy-nodes.ts';
 import { MemoryNetwork } from '../../test/support/fakes/memory-network.ts';
-import { ClusterLayout } from '../config/cluster-layout.ts';
-import type { Config } from '../config/config.ts';
-import { parseConfig } from '../config/parse-config.ts';
-import { HybridClock } from '../core/causality/clocks.ts';
-import { ClusterTime } from '../core/causality/cluster-time.ts';
-import { encodeAddress } from '../core/cluster-map/member-address.ts';
+import { localMember } from '../../test/support/services/local-member.ts';
+import { adoptMap, bucketOf, configOf, replace, wiredNode } from '../../test/support/services/wired-node.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
 import type { Network } from '../env/network.ts';
-import { loadHash64 } from '../env/xxhash.ts';
-import { Hello, Origin, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
-import { silentLogger } from '../observe/log.ts';
+import { Origin, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
-import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
-import { Peers } from './peers.ts';
+import type { Peers } from './peers.ts';
 
-const hash64 = await loadHash64();
 const [n1, n2, n3, n4] = ['n1', 'n2', 'n3', 'n4'].map(nodeId) as [NodeId, NodeId, NodeId, NodeId];
 const storedMark = 77;
 const latencyMs = 3;
-
-const nothing = (): Promise<never> => new Promise(() => {});
-const handlers: PeerCallHandlers = {
-  read: nothing,
-  merge: nothing,
-  forwarded: nothing,
-  find: () => ({ $case: 'found', value: { found: false, dot: undefined } }),
-  keepHint: nothing,
-  readTree: nothing,
-  listLeaf: nothing,
-  endComparison: nothing,
-};
 
 interface TestNode {
   readonly peers: Peers;
@@ -48,6 +27,8 @@ interface TestNode {
 class World {
   readonly env: FakeEnv = new FakeEnv();
   readonly #network = new MemoryNetwork({ env: this.env }, { latencyMs });
+  /** The configuration that the cluster was founded with. */
+  #origin: string | undefined;
 
   /** Starts a node whose first map lists these members. */
   async start(
@@ -57,13 +38,10 @@ class World {
       readonly mapVersion?: number;
       readonly port?: number;
       readonly watchedMax?: number;
-      readonly announces?: boolean;
     } = {},
   ): Promise<TestNode> {
     const { env } = this;
     const { port, watchedMax = 32 } = options;
-    const config = configOf(id, members, port === undefined ? {} : { [id]: port }, watchedMax);
-    const layout = new ClusterLayout(config, hash64);
     const dialled: string[] = [];
     const network: Network = {
       listen: (address, accept) => this.#network.listen(address, accept),
@@ -72,59 +50,31 @@ class World {
         return this.#network.dial(address, channel);
       },
     };
-    const generation = env.clock.wallMicros();
-    const peers = new Peers(
-      {
-        env,
-        network,
-        clusterTime: new ClusterTime(env.clock),
-        log: silentLogger(),
-        disk: idleDisk,
-        clock: new HybridClock(() => env.clock.wallMicros(), 0),
-        hello: () =>
-          Hello.fromPartial({
-            protocolVersion: 3,
-            clusterId: 'test',
-            nodeId: id,
-            replicaId: Number(id.slice(1)),
-            configuration: '{}',
-            generation,
-            // These stores have no address history, so a node that announces a second address would count as a copy.
-            address: options.announces ? encodeAddress(layout.self) : '',
-          }),
-        layout,
-        onNewerMap: () => {},
-        onJoining: () => {},
-        onMismatch: () => {},
-        storedMark: () => storedMark,
-        onSetBack: (reason) => expect.unreachable(reason),
-        outdated: () => undefined,
-        onOutdated: (reason) => expect.unreachable(reason),
-        knownMarks: [],
-        arrivedMs: () => env.clock.monotonicMs(),
-        lastStoreOf: () => undefined,
-        identity: {
-          peerAddresses: undefined,
-          savePeerAddresses: async () => {},
-          addressHistory: undefined,
-          location: undefined,
-          saveAddressHistory: async () => {},
-          suspend: async (error) => expect.unreachable(error.message),
-        },
-        approvers: new Set(),
-        assessment: '',
-        layoutDigest: () => 'same',
-        facts: () => ({}),
-      },
-      config,
-    );
+    const { peers, layout, store, reconfiguration, peerCalls } = await wiredNode({
+      self: id,
+      members: entriesOf(members, port === undefined ? {} : { [id]: port }),
+      buckets: [bucketOf('default', 1)],
+      settings: { 'failure_detector.watched_max': watchedMax },
+      env,
+      network,
+    });
+    this.#origin ??= layout.map.origin;
+    const origin = this.#origin;
+    store.onFailure((error) => expect.unreachable(error.message));
+    replace(store.identity, { storedMark });
+    // Only the test decides when a node gets a map.
+    replace(reconfiguration.fetcher, { learnFrom: async () => {} });
     const adopt = (ids: readonly NodeId[], peerPorts: Readonly<Record<string, number>> = {}): void => {
-      const present = { ...layout.map.present, members: configOf(id, ids, peerPorts).members };
-      layout.adopt({ ...layout.map, number: layout.version + 1, present });
+      const { members } = configOf({ self: id, members: entriesOf(ids, peerPorts) });
+      adoptMap({ layout }, { origin, present: { ...layout.map.present, members } });
     };
     // Adopt maps before starting, like a node that finds a later map on disk.
     while (layout.version < (options.mapVersion ?? 1)) adopt(members);
-    await peers.start(handlers);
+    await peers.start({
+      ...peerCalls,
+      find: () => ({ $case: 'found', value: { found: false, dot: undefined } }),
+      merge: () => new Promise(() => {}),
+    });
     return { peers, dialled, adopt };
   }
 
@@ -142,28 +92,8 @@ class World {
 
 const portOf = (id: NodeId): number => 7500 + Number(id.slice(1));
 
-function configOf(
-  node: NodeId,
-  ids: readonly NodeId[],
-  peerPorts: Readonly<Record<string, number>> = {},
-  watchedMax = 32,
-): Config {
-  const members = ids.map((id, i) => ({
-    id,
-    host: '127.0.0.1',
-    client_port: 8000 + i,
-    peer_port: peerPorts[id] ?? portOf(id),
-    http_port: 9000 + i,
-  }));
-  const failureDetector = { watched_max: watchedMax };
-  const text = JSON.stringify({
-    node,
-    members,
-    cluster: { partitions: 64 },
-    failure_detector: failureDetector,
-  });
-  return parseConfig({ file: { name: 'test', text }, environment: {} }).config;
-}
+const entriesOf = (ids: readonly NodeId[], peerPorts: Readonly<Record<string, number>>) =>
+  ids.map((id) => ({ ...localMember(id), peer_port: peerPorts[id] ?? portOf(id) }));
 
 const responded = expect.objectContaining({ kind: 'reply' });
 const closed = { kind: 'not-sent', reason: 'closed' };
@@ -256,14 +186,14 @@ test('a member that has moved is reached at its new address', async () => {
   await former.peers.stop();
   world.env.advance(3_000);
   first.dialled.length = 0;
-  first.adopt([n1, n2], { n2: 7600 });
-  const moved = await world.start(n2, [n1, n2], { port: 7600, mapVersion: 2 });
+  first.adopt([n1, n2], { n2: 7700 });
+  const moved = await world.start(n2, [n1, n2], { port: 7700, mapVersion: 2 });
   world.env.advance(3_000);
   expect(world.call(first.peers.link(n2))).toEqual(responded);
   expect(world.call(moved.peers.link(n1))).toEqual(responded);
   expect(first.peers.liveness.state(n2)).toBe('up');
   expect(first.dialled).toEqual(
-    expect.arrayContaining(['data 7600', 'background 7600', 'control 7600', 'gossip 7600']),
+    expect.arrayContaining(['data 7700', 'background 7700', 'control 7700', 'gossip 7700']),
   );
   first.dialled.length = 0;
   world.env.advance(10_000);
@@ -273,7 +203,7 @@ test('a member that has moved is reached at its new address', async () => {
 test('a member that announces a new address is found without a new map', async () => {
   const world = new World();
   const first = await world.start(n1, [n1, n2]);
-  await world.start(n2, [n1, n2], { port: 7600, announces: true });
+  await world.start(n2, [n1, n2], { port: 7700 });
   world.env.advance(5_000);
   expect(world.call(first.peers.link(n2))).toEqual(responded);
 });

@@ -3,12 +3,10 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { MemoryNetwork } from '../../test/support/fakes/memory-network.ts';
-import { parseConfig } from '../config/parse-config.ts';
+import { localMember } from '../../test/support/services/local-member.ts';
+import { type WiredNode, wiredNode } from '../../test/support/services/wired-node.ts';
 import { nodeId } from '../core/identity.ts';
 import type { FrameStream, Network, PeerChannel } from '../env/network.ts';
-import { type NodeParts, wireNode } from '../node/wiring.ts';
-import { silentLogger } from '../observe/log.ts';
-import { openMemoryEngine } from '../storage/engines/memory.ts';
 
 const peerPort = 7500;
 
@@ -46,39 +44,14 @@ class OwnNetwork implements Network {
 }
 
 interface TestNode {
-  readonly parts: NodeParts;
+  readonly parts: WiredNode;
   readonly network: OwnNetwork;
 }
 
-async function startNode(
-  env: FakeEnv,
-  shared: MemoryNetwork,
-  id: number,
-  members: number,
-): Promise<TestNode> {
-  const lines = Array.from(
-    { length: members },
-    (_, i) =>
-      `  - { id: n${i + 1}, host: 127.0.0.1, client_port: ${8000 + i}, peer_port: ${peerPort + i + 1}, http_port: ${9000 + i} }`,
-  );
-  const text = `cluster: { partitions: 64 }\nmembers:\n${lines.join('\n')}\nstorage: { engine: memory }\nnode: n${id}\n`;
-  const { config } = parseConfig({ file: { name: 'test.yaml', text } });
+async function startNode(env: FakeEnv, shared: MemoryNetwork, id: number, count: number): Promise<TestNode> {
+  const members = Array.from({ length: count }, (_, at) => localMember(`n${at + 1}`));
   const network = new OwnNetwork(shared);
-  let isWired = false;
-  const wired = wireNode(config, {
-    env,
-    network,
-    log: silentLogger(),
-    openEngine: async () => openMemoryEngine(),
-  }).finally(() => {
-    isWired = true;
-  });
-  // Startup writes are flushed at the end of a tick, which the test must trigger explicitly.
-  while (!isWired) {
-    env.settle();
-    await new Promise((resolve) => setImmediate(resolve));
-  }
-  const parts = await wired;
+  const parts = await wiredNode({ self: `n${id}`, members, env, network });
   // The node holds no real resources, so it needs no cleanup.
   await parts.peers.start(parts.peerCalls);
   return { parts, network };

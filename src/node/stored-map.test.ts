@@ -2,9 +2,11 @@
 
 import { beforeEach, expect, onTestFinished, test } from 'vitest';
 import { ControlledEngine } from '../../test/support/fakes/controlled-engine.ts';
+import { LastingEngine } from '../../test/support/fakes/lasting-engine.ts';
 import { MemoryNetwork } from '../../test/support/fakes/memory-network.ts';
+import { localMember } from '../../test/support/services/local-member.ts';
+import { configOf as parsedConfig } from '../../test/support/services/wired-node.ts';
 import type { Config } from '../config/config.ts';
-import { parseConfig } from '../config/parse-config.ts';
 import { type ClusterMap, encodeMap } from '../core/cluster-map/cluster-map.ts';
 import { nodeId, partitionId } from '../core/identity.ts';
 import { recordKeyOf, recordKeysOf } from '../core/layout/record-key.ts';
@@ -14,36 +16,20 @@ import { EngineError } from '../storage/engine.ts';
 import { joinCluster } from './join-cluster.ts';
 import { type NodeParts, wireNode } from './wiring.ts';
 
-/** Like a disk, it keeps its contents after it's closed. */
-class LastingEngine extends ControlledEngine {
-  override close(): Promise<void> {
-    return Promise.resolve();
-  }
-}
-
 let network: MemoryNetwork;
 beforeEach(() => {
   network = new MemoryNetwork({ env: systemEnv() });
 });
 
 function configOf(node: string, members: readonly string[], join = false): Config {
-  const file = {
-    node,
-    cluster: { id: 'shop', partitions: 64 },
-    members: members.map((id) => {
-      const number = Number(id.slice(1));
-      return {
-        id,
-        host: '127.0.0.1',
-        client_port: 7400 + number,
-        peer_port: 7500 + number,
-        http_port: 7600 + number,
-      };
-    }),
-    storage: { engine: 'lsm', path: '/data' },
+  const settings = {
+    'cluster.id': 'shop',
+    'cluster.partitions': 64,
+    'storage.engine': 'lsm',
+    'storage.path': '/data',
     ...(join && { join: [{ host: '127.0.0.1', peer_port: 7501 }] }),
   };
-  return parseConfig({ file: { name: 'test.yaml', text: JSON.stringify(file) } }).config;
+  return parsedConfig({ self: node, members: members.map(localMember), settings });
 }
 
 /** A node without its client and HTTP ports. */

@@ -1,8 +1,7 @@
 import { expect, test } from 'vitest';
 import { ControlledEngine } from '../../test/support/fakes/controlled-engine.ts';
-import { nodeId, partitionId } from '../core/identity.ts';
-import { systemEnv } from '../env/system-env.ts';
-import { type DataStore, openDataStore } from './data-store.ts';
+import { wiredNode } from '../../test/support/services/wired-node.ts';
+import { partitionId } from '../core/identity.ts';
 import { EngineError, type EngineOperation } from './engine.ts';
 
 /** Tracks which writes are durable, and lets a test intervene while the store is closing. */
@@ -42,20 +41,7 @@ class WatchedEngine extends ControlledEngine {
 const recordKey = Buffer.from('default\0k');
 const buffered = { sync: false };
 
-function open(engine: WatchedEngine): Promise<DataStore> {
-  return openDataStore(
-    { env: systemEnv(), openEngine: async () => engine, onCommit: () => {} },
-    {
-      kind: 'memory',
-      path: '/data/n1',
-      integrityCheck: 'full',
-      clusterId: 'blue',
-      nodeId: nodeId('n1'),
-      partitionCount: 64,
-      hintBytesMax: 1_000,
-    },
-  );
-}
+const open = async (engine: WatchedEngine) => (await wiredNode({ engine })).store;
 
 test('writes that race with close are durable before the clean shutdown is recorded', async () => {
   const steps = ['write', 'flush', 'write', 'close'];

@@ -13,6 +13,7 @@ import { silentLogger } from '../../src/observe/log.ts';
 import { freePorts } from '../../tools/free-ports.ts';
 import { pauseFreeEnv } from '../support/clusters/pause-free-env.ts';
 import { ControlledEngine } from '../support/fakes/controlled-engine.ts';
+import { LastingEngine } from '../support/fakes/lasting-engine.ts';
 import { MemoryNetwork } from '../support/fakes/memory-network.ts';
 
 let network: MemoryNetwork;
@@ -54,13 +55,6 @@ async function start(config: Config, engine = new ControlledEngine()): Promise<N
 async function until(condition: () => boolean): Promise<void> {
   // The test's timeout bounds this loop.
   while (!condition()) await new Promise((resolve) => setImmediate(resolve));
-}
-
-/** Ignores `close`, so the data survives a restart as it would on a disk. */
-class LastingEngine extends ControlledEngine {
-  override close(): Promise<void> {
-    return Promise.resolve();
-  }
 }
 
 test('peers stop a rolled-back node before it opens its client port', async () => {

@@ -6,7 +6,7 @@
 import { ClusterLayout } from '../../src/config/cluster-layout.ts';
 import type { Config } from '../../src/config/config.ts';
 import type { Network } from '../../src/env/network.ts';
-import type { Hello } from '../../src/gen/kindred/peer/v1/peer.ts';
+import { Hello } from '../../src/gen/kindred/peer/v1/peer.ts';
 import type { LivenessChange } from '../../src/membership/core/failure-detector.ts';
 import { NodeGossip } from '../../src/membership/gossip/node-gossip.ts';
 import { Heartbeat } from '../../src/membership/liveness/heartbeat.ts';
@@ -77,7 +77,7 @@ export class MembershipNode {
     this.#env = env;
     this.#network = meteredNetwork(network.endpoint(this.id, this.#owner), dependencies.sent);
     const generation = env.clock.wallMicros();
-    const hello = (): Hello => ({
+    const own = Hello.fromPartial({
       protocolVersion: peerProtocol.oldest,
       clusterId: config.cluster.id,
       nodeId: this.id,
@@ -86,14 +86,8 @@ export class MembershipNode {
       configuration: layoutDigest,
       softwareVersion: '0.0.0',
       generation,
-      openedAtMark: 0,
-      formerReplicaId: 0,
-      formerMark: 0,
-      newestProtocolVersion: 0,
-      storageFormat: 0,
-      newestStorageFormat: 0,
-      mapNumber: 0,
     });
+    const hello = (): Hello => own;
     this.gossip = new NodeGossip(
       {
         env,

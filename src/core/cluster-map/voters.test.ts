@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { memberOf } from '../../../test/support/cluster-maps.ts';
 import { ballotAbove } from '../../reconfiguration/core/paxos/ballot.ts';
 import { nodeId } from '../identity.ts';
 import type { MapMember, VoterEntry } from './cluster-map.ts';
@@ -6,15 +7,7 @@ import { chooseVoters, electorateOf, mayVote } from './voters.ts';
 
 /** `n1a` means node n1 in zone a. */
 const membersOf = (text: string): MapMember[] =>
-  text.split(' ').map((name) => ({
-    id: nodeId(name.slice(0, 2)),
-    zone: name.slice(2),
-    host: '127.0.0.1',
-    clientPort: 1,
-    peerPort: 2,
-    httpPort: 3,
-    weight: 1,
-  }));
+  text.split(' ').map((name) => memberOf(name.slice(0, 2), { zone: name.slice(2) }));
 const storeOf = (node: string): number => Number(node.slice(1));
 const voter = (node: string, store = storeOf(node)): VoterEntry => ({ node: nodeId(node), store });
 

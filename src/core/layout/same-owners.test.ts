@@ -1,21 +1,11 @@
 import { expect, test } from 'vitest';
+import { memberOf } from '../../../test/support/cluster-maps.ts';
 import type { ClusterMap, MapMember } from '../cluster-map/cluster-map.ts';
-import { nodeId } from '../identity.ts';
 import type { Bucket } from './bucket.ts';
 import { hasSameOwners } from './same-owners.ts';
 
 type Map = Pick<ClusterMap, 'present' | 'change'>;
 
-const memberOf = (id: string, more: Partial<MapMember> = {}): MapMember => ({
-  id: nodeId(id),
-  zone: id,
-  weight: 1,
-  host: '127.0.0.1',
-  clientPort: 1,
-  peerPort: 2,
-  httpPort: 3,
-  ...more,
-});
 const bucketOf = (name: string, replication: number): Bucket => ({ name, replication }) as Bucket;
 const members = ['a', 'b'].map((id) => memberOf(id));
 const buckets = [bucketOf('x', 2), bucketOf('y', 1)];

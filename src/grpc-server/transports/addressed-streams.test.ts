@@ -1,6 +1,7 @@
 import { createClientFactory, Metadata } from 'nice-grpc';
-import { describe, expect, onTestFinished, test } from 'vitest';
-import { clientsOf, failureOf, startClientPort } from '../../../test/support/grpc/client-port.ts';
+import { describe, expect, test } from 'vitest';
+import { failureOf } from '../../../test/support/grpc/client-port.ts';
+import { portForTest } from '../../../test/support/grpc/connected-port.ts';
 import { probeService } from '../../admin/probe-service.ts';
 import { ProbeServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import { ErrorReason, WriteOutcome } from '../../gen/kindred/v1/types.ts';
@@ -13,12 +14,7 @@ const inCluster = (uid: string) => ({ metadata: Metadata({ 'kindred-cluster': ui
 describe.each(['own', 'node'] as const)('%s HTTP/2', (http2) => {
   async function start(clusterUid: () => string | undefined = () => 'aa') {
     const services = [probeService(() => undefined, 7, undefined, clusterUid)];
-    const port = await startClientPort({ http2, identity: 7, clusterUid, services });
-    const clients = clientsOf(port.address);
-    onTestFinished(async () => {
-      clients.channel.close();
-      await port.stop();
-    });
+    const { clients } = await portForTest({ http2, identity: 7, clusterUid, services });
     return clients;
   }
 

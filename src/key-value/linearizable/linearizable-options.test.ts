@@ -1,14 +1,8 @@
 /** Tests options that linearizable buckets reject, and conditions in other buckets. */
 
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import {
-  type ClientPort,
-  type Clients,
-  clientsOf,
-  failureOf,
-  startClientPort,
-  testBucket,
-} from '../../../test/support/grpc/client-port.ts';
+import { afterAll, expect, onTestFinished, test } from 'vitest';
+import { type Clients, failureOf, testBucket } from '../../../test/support/grpc/client-port.ts';
+import { connectedPort } from '../../../test/support/grpc/connected-port.ts';
 import { nodeId } from '../../core/identity.ts';
 import { absentSince } from '../../core/linearizable/linearizable-record.ts';
 import { BlindWrite, ConsistencyLevel, Durability, Handoff } from '../../gen/kindred/v1/types.ts';
@@ -33,28 +27,19 @@ const rights: CallerRights = {
   keepsAdministering: () => true,
   describe: () => ({ identity: 'writer', roles: [], mode: 'enforce', problem: '' }),
 };
-let port: ClientPort;
-let clients: Clients;
 
-beforeAll(async () => {
-  port = await startClientPort({
-    access: { verify: () => undefined, rightsOf: () => rights },
-    buckets: [{ ...testBucket, name: 'agreed', valueBytesMax: 10, conflictPolicy: 'linearizable' }],
-    keyOperations: {
-      execute: async ({ request }) => {
-        asked.push(request);
-        const report = { acked: 1, coordinator: nodeId('n1'), mapVersion: 1 };
-        return { kind: 'unchanged', state: absentSince(7), report };
-      },
+const { clients, close } = await connectedPort({
+  access: { verify: () => undefined, rightsOf: () => rights },
+  buckets: [{ ...testBucket, name: 'agreed', valueBytesMax: 10, conflictPolicy: 'linearizable' }],
+  keyOperations: {
+    execute: async ({ request }) => {
+      asked.push(request);
+      const report = { acked: 1, coordinator: nodeId('n1'), mapVersion: 1 };
+      return { kind: 'unchanged', state: absentSince(7), report };
     },
-  });
-  clients = clientsOf(port.address);
+  },
 });
-
-afterAll(async () => {
-  clients.channel.close();
-  await port.stop();
-});
+afterAll(close);
 
 type Put = Parameters<Clients['keyValue']['put']>[0];
 

@@ -1,7 +1,8 @@
 /** Tests GetWriteOutcome on a follower while other clients keep writing the key. */
 
-import { expect, onTestFinished, test } from 'vitest';
-import { clientsOf, failureOf, startClientPort, testBucket } from '../../../test/support/grpc/client-port.ts';
+import { expect, test } from 'vitest';
+import { failureOf, testBucket } from '../../../test/support/grpc/client-port.ts';
+import { portForTest } from '../../../test/support/grpc/connected-port.ts';
 import { nodeId } from '../../core/identity.ts';
 import { withRequest } from '../../core/linearizable/applied-requests.ts';
 import { absentSince, type LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
@@ -14,17 +15,12 @@ const key = { bucket: 'agreed', key: Buffer.from('k') };
 const requestId = Buffer.alloc(16, 1);
 
 async function clientOf(execute: (operation: KeyOperation) => KeyResult, requestMs = 30_000) {
-  const port = await startClientPort({
+  const { clients } = await portForTest({
     requestMs,
     buckets: [{ ...testBucket, name: 'agreed', conflictPolicy: 'linearizable' }],
     keyOperations: { execute: async (operation) => execute(operation) },
   });
-  const { keyValue, channel } = clientsOf(port.address);
-  onTestFinished(async () => {
-    channel.close();
-    await port.stop();
-  });
-  return keyValue;
+  return clients.keyValue;
 }
 
 /** Returns the leader's read at the given revision. */

@@ -1,36 +1,25 @@
 import { beforeEach, expect, test } from 'vitest';
-import { ClusterLayout } from '../../config/cluster-layout.ts';
-import { parseConfig } from '../../config/parse-config.ts';
+import { replace, type WiredNode, wiredNode } from '../../../test/support/services/wired-node.ts';
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { type ClusterMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
-import { replicaId } from '../../core/identity.ts';
-import { loadHash64 } from '../../env/xxhash.ts';
 import { MapKeeper } from './map-keeper.ts';
 
-const { config } = parseConfig({ flags: [], environment: {} });
-const hash64 = await loadHash64();
 const context = { node: 'n2', mapVersion: 0, deadlineMs: 0 };
 
 let layout: ClusterLayout;
+let identity: WiredNode['store']['identity'];
 let keeper: MapKeeper;
 /** The pending map writes, oldest first. */
 let writes: { readonly text: string; readonly stored: () => void; readonly failed: (error: Error) => void }[];
 let prepared: number[];
-const keeperIdentity = {
-  replicaId: replicaId(1),
-  mapVotes: undefined,
-  saveMapVotes: async () => {},
-};
-beforeEach(() => {
-  layout = new ClusterLayout(config, hash64);
+beforeEach(async () => {
+  const node = await wiredNode();
+  [layout, identity] = [node.layout, node.store.identity];
   writes = [];
   prepared = [];
-  const identity = {
-    ...keeperIdentity,
-    saveClusterMap: (text: string) =>
-      new Promise<void>((resolve, reject) => {
-        writes.push({ text, stored: resolve, failed: reject });
-      }),
-  };
+  replace(identity, {
+    saveClusterMap: (text) => new Promise((stored, failed) => void writes.push({ text, stored, failed })),
+  });
   keeper = new MapKeeper({
     layout,
     identity,
@@ -64,7 +53,7 @@ test('pauses requests while a map is being stored, and adopts the newest map', a
 
 test('drops obsolete data before storing a map, with requests paused', async () => {
   const dropped: [number, number][] = [];
-  const identity = { ...keeperIdentity, saveClusterMap: async () => {} };
+  replace(identity, { saveClusterMap: async () => {} });
   const own = new MapKeeper({
     layout,
     identity,

@@ -1,51 +1,30 @@
 import { expect, test } from 'vitest';
-import { partial } from '../../../test/support/fakes/partial.ts';
-import type { ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
+import { memberOf } from '../../../test/support/cluster-maps.ts';
+import { adoptMap, wiredNode } from '../../../test/support/services/wired-node.ts';
+import type { MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { shardsOf } from '../../core/cluster-map/shards.ts';
-import { nodeId } from '../../core/identity.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { GrpcNetwork } from '../../peer-link/grpc-network.ts';
 import { JoinError, type WaitToJoinOptions, waitToJoin } from './wait-to-join.ts';
-import { WaitingNodes } from './waiting-nodes.ts';
 
 const env = systemEnv();
 const never = new Promise<never>(() => {});
-const member = (id: string, peerPort: number): MapMember => ({
-  id: nodeId(id),
-  host: '127.0.0.1',
-  clientPort: 1,
-  peerPort,
-  httpPort: 3,
-  zone: id,
-  weight: 1,
-});
+const member = (id: string, peerPort: number) => memberOf(id, { peerPort });
 
 /** Starts member n1 on a free port. */
-async function startMember() {
+async function startMember(clusterId = 'shop') {
   const network = new GrpcNetwork({ env });
-  const listeners: (() => void)[] = [];
-  const layout = {
-    map: undefined as unknown as ClusterMap,
-    onChange: (listener: (map: ClusterMap, before: ClusterMap) => void) =>
-      void listeners.push(() => listener(layout.map, layout.map)),
-  };
-  const waiting = new WaitingNodes({
-    layout: partial(layout),
-    env,
+  const { layout, waitingNodes: waiting } = await wiredNode({
     network,
-    uid: partial({ record: undefined }),
+    settings: { 'cluster.id': clusterId },
   });
-  const listener = await network.listen({ host: '127.0.0.1', port: 0 }, (_channel, stream) =>
+  const { port } = await network.listen({ host: '127.0.0.1', port: 0 }, (_, stream) =>
     waiting.accept(stream),
   );
-  const present = { members: [member('n1', listener.port)], buckets: [] };
-  const common = { clusterId: 'shop', partitions: 8, replication: 1, origin: '{}', deciders: [], lost: [] };
-  layout.map = { ...common, number: 1, present, change: undefined };
-  const adopt = (members: readonly MapMember[]): void => {
-    layout.map = { ...layout.map, number: layout.map.number + 1, present: { members, buckets: [] } };
-    for (const reported of listeners) reported();
-  };
-  return { network, waiting, layout, adopt, port: listener.port };
+  const adopt = (members: readonly MapMember[], number = layout.version + 1): void =>
+    adoptMap({ layout }, { number, present: { ...layout.map.present, members } });
+  adopt([member('n1', port)]);
+  return { network, waiting, layout, adopt, port };
 }
 
 function join(network: GrpcNetwork, port: number, more: Partial<WaitToJoinOptions> = {}) {
@@ -116,9 +95,8 @@ test('rejects a node with data from another cluster before it can be added', asy
 
 test("ignores another cluster that has taken over a dead member's address", async () => {
   const { network, adopt, layout, port } = await startMember();
-  const other = await startMember();
-  other.layout.map = { ...other.layout.map, clusterId: 'other', number: 9 };
-  other.adopt([member('n4', 999)]);
+  const other = await startMember('other');
+  other.adopt([...other.layout.members, member('n4', 999)], 10);
   adopt([...layout.map.present.members, member('n2', other.port)]);
   const warned = Promise.withResolvers<string>();
   const { map } = join(network, port, { onUnreachable: (_, reason) => warned.resolve(reason) });

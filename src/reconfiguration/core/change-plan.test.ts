@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { memberOf, settledMap } from '../../../test/support/cluster-maps.ts';
 import type { ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { nodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
@@ -7,27 +8,10 @@ import { type ChangeRequest, type PlannedChange, planChange } from './change-pla
 import { beginChange, nextStepOf } from './change-steps.ts';
 
 const hash = await loadHash64();
-const member = (id: string): MapMember => ({
-  id: nodeId(id),
-  host: `127.0.0.${id.slice(1)}`,
-  clientPort: 1,
-  peerPort: 2,
-  httpPort: 3,
-  zone: `zone-${id}`,
-  weight: 1,
-});
+const member = (id: string) => memberOf(id, { host: `127.0.0.${id.slice(1)}`, zone: `zone-${id}` });
 const bucket = { name: 'default', replication: 3 } as Bucket;
-const settled: ClusterMap = {
-  number: 3,
-  clusterId: 'blue',
-  partitions: 4096,
-  replication: 3,
-  origin: '',
-  present: { members: ['n1', 'n2', 'n3'].map(member), buckets: [bucket] },
-  change: undefined,
-  deciders: [],
-  lost: [],
-};
+const present = { members: ['n1', 'n2', 'n3'].map(member), buckets: [bucket] };
+const settled = settledMap(present, { number: 3, partitions: 4096, replication: 3 });
 const [n1, n2, n4] = ['n1', 'n2', 'n4'].map(nodeId) as [MapMember['id'], MapMember['id'], MapMember['id']];
 
 function planned(

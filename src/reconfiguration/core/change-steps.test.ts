@@ -1,35 +1,17 @@
 import { expect, test } from 'vitest';
-import type { Arrangement, ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
+import { memberOf, settledMap } from '../../../test/support/cluster-maps.ts';
+import type { Arrangement, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { addBucket, changeBucket } from './change-bucket.ts';
 import { abortChange, beginChange, type MemberReport, nextStepOf } from './change-steps.ts';
 
-const member = (id: string): MapMember => ({
-  id: nodeId(id),
-  host: '127.0.0.1',
-  clientPort: 1,
-  peerPort: 2,
-  httpPort: 3,
-  zone: id,
-  weight: 1,
-});
 const bucket = { name: 'default', replication: 2, conflictPolicy: 'siblings', ttlMs: undefined } as Bucket;
 const arrangement = (ids: string): Arrangement => ({
-  members: ids.split(' ').map(member),
+  members: ids.split(' ').map((id) => memberOf(id)),
   buckets: [bucket],
 });
-const settled: ClusterMap = {
-  number: 1,
-  clusterId: 'blue',
-  partitions: 8,
-  replication: 2,
-  origin: '',
-  present: arrangement('n1 n2'),
-  change: undefined,
-  deciders: [],
-  lost: [],
-};
+const settled = settledMap(arrangement('n1 n2'), { replication: 2 });
 const none = { nodes: [], stores: [] };
 const decided = (map: Omit<ClusterMap, 'deciders'>): ClusterMap => ({ ...map, deciders: [] });
 /** n1 leaves and n3 joins. */

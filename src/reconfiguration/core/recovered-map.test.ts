@@ -1,21 +1,12 @@
 import { expect, test } from 'vitest';
-import type { ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
+import { settledMap } from '../../../test/support/cluster-maps.ts';
+import type { MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { nodeId } from '../../core/identity.ts';
 import { isFromOtherSideOfSplit, recoveredMap, recoveredNumber } from './recovered-map.ts';
 
 const members = ['n1', 'n2', 'n3'].map((id) => ({ id: nodeId(id) }) as MapMember);
 const present = { members, buckets: [] };
-const settled: ClusterMap = {
-  number: 7,
-  clusterId: 'blue',
-  partitions: 8,
-  replication: 1,
-  origin: '',
-  present,
-  change: undefined,
-  deciders: [{ node: nodeId('n1'), store: 1 }],
-  lost: [9],
-};
+const settled = settledMap(present, { number: 7, deciders: [{ node: nodeId('n1'), store: 1 }], lost: [9] });
 const lost = { nodes: [nodeId('n2'), nodeId('n1')], stores: [2, 1] };
 
 test('each starting version yields a distinct and much higher recovered version', () => {

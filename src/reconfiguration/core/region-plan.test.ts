@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { memberOf, settledMap } from '../../../test/support/cluster-maps.ts';
 import { ClusterLayout } from '../../config/cluster-layout.ts';
 import {
   type Arrangement,
@@ -33,8 +34,7 @@ const regionNames: Readonly<Record<string, string>> = { a: 'ap', e: 'eu', u: 'us
 function members(ids: string): MapMember[] {
   return ids.split(' ').map((id) => {
     const region = regionNames[id.charAt(0)];
-    const address = { host: id, clientPort: 1, peerPort: 2, httpPort: 3 };
-    return { id: nodeId(id), ...address, zone: id, weight: 1, ...(region && { region }) };
+    return memberOf(id, { host: id, ...(region && { region }) });
   });
 }
 
@@ -54,13 +54,8 @@ const linearizable = {
   readLevel: 'linearizable',
   writeLevel: 'linearizable',
 } as const;
-const plain: ClusterMap = {
-  number: 3,
-  clusterId: 'blue',
-  partitions: 64,
-  replication: 3,
-  origin: '',
-  present: {
+const plain = settledMap(
+  {
     members: members('e1 e2 e3 e4').map(({ region: _, ...member }) => member),
     buckets: [
       bucket('carts'),
@@ -70,10 +65,8 @@ const plain: ClusterMap = {
       bucket('logs', { replication: 2, writeLevel: 'two' }),
     ],
   },
-  change: undefined,
-  deciders: [],
-  lost: [],
-};
+  { number: 3, partitions: 64, replication: 3 },
+);
 
 const decided = (draft: MapDraft): ClusterMap => ({ ...draft, deciders: [] });
 

@@ -1,58 +1,38 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
-import { partial } from '../../../test/support/fakes/partial.ts';
+import { replace, wiredNode } from '../../../test/support/services/wired-node.ts';
 import type { ClusterMap, DeletedBucket } from '../../core/cluster-map/cluster-map.ts';
 import { unthrottled } from '../../core/rate-limit/throttle.ts';
-import { silentLogger } from '../../observe/log.ts';
-import type { DataStore } from '../../storage/data-store.ts';
-import { DroppedBuckets } from './dropped-buckets.ts';
-
-type Listener = (map: ClusterMap, before: ClusterMap) => void;
 
 const mapOf = (number: number, deleted?: readonly DeletedBucket[]): ClusterMap =>
   ({ number, ...(deleted && { deleted }) }) as ClusterMap;
 
 /** Creates a node with `held` records of deleted buckets. */
-function nodeWith(held: number) {
+async function nodeWith(held: number) {
   const env = new FakeEnv();
-  const listeners: Listener[] = [];
-  const layout = {
-    map: mapOf(4),
-    partitions: 1,
-    onChange: (listener: Listener) => void listeners.push(listener),
-  };
-  const node = { held, flushes: 0, dropped: [] as string[] };
-  const store = {
-    records: {
-      async *blocksWithin() {
-        if (node.held > 0) yield [];
-      },
-      async *bucketEntries(_: number, name: string) {
-        node.dropped = [name];
-        while (node.held > 0) yield [Buffer.from(name)];
-      },
-    },
-    hints: { targets: () => new Map() },
-    journal: { forgetBuckets: () => {} },
-    requests: { forgetBucket: async () => {} },
-    flush: async () => void node.flushes++,
-  };
-  const buckets = new DroppedBuckets({
-    reclaimer: { keepUp: async () => {} },
+  const wired = await wiredNode({
     env,
-    log: silentLogger(),
-    layout: partial(layout),
-    store: store as unknown as DataStore,
-    replica: { discard: () => void node.held-- },
-    trees: { mayHave: () => true },
-    throttle: unthrottled,
-    writesEndMs: 15_000,
+    partitions: 1,
+    // With the margin for late hints, a write ends within 15 seconds.
+    settings: { 'timeouts.request_ms_max': 10_000 },
+    prepare: ({ background }) => replace(background, { throttle: () => unthrottled }),
   });
-  const adopt = (map: ClusterMap): void => {
-    const before = layout.map;
-    layout.map = map;
-    for (const listener of listeners) listener(map, before);
-  };
+  const { layout, store, droppedBuckets: buckets } = wired;
+  const adopt = (map: ClusterMap): void => layout.adopt({ ...layout.map, ...map });
+  adopt(mapOf(4));
+  const node = { held, flushes: 0, dropped: [] as string[] };
+  replace(store.records, {
+    async *blocksWithin() {
+      if (node.held > 0) yield [];
+    },
+    async *bucketEntries(_, name) {
+      node.dropped = [name];
+      while (node.held > 0) yield [Buffer.from(name), { kind: 'found', record: Uint8Array.of() }];
+    },
+  });
+  replace(store, { flush: async () => void node.flushes++ });
+  replace(wired.replica, { discard: () => void node.held-- });
+  replace(wired.trees, { mayHave: () => true });
   const pass = async (ms: number): Promise<void> => {
     for (let passed = 0; passed < ms; passed += 500) {
       env.advance(500);
@@ -63,7 +43,7 @@ function nodeWith(held: number) {
 }
 
 test('reports a bucket as dropped only after the last write that could create a hint', async () => {
-  const { buckets, node, adopt, pass } = nodeWith(3);
+  const { buckets, node, adopt, pass } = await nodeWith(3);
   buckets.start();
   expect(buckets.upTo).toBe(4);
   adopt(mapOf(5, [{ name: 'sessions', by: 5, isGone: false }]));
@@ -82,7 +62,7 @@ test('reports a bucket as dropped only after the last write that could create a 
 });
 
 test('later deletions do not delay an earlier one', async () => {
-  const { buckets, adopt, pass } = nodeWith(0);
+  const { buckets, adopt, pass } = await nodeWith(0);
   const deleted: DeletedBucket[] = [];
   for (const by of [5, 6, 7, 8, 9]) {
     deleted.push({ name: `suite-${by}`, by, isGone: false });
@@ -94,7 +74,7 @@ test('later deletions do not delay an earlier one', async () => {
 });
 
 test('a store that missed a deletion drops the keys before adopting the newer map', async () => {
-  const { buckets, node } = nodeWith(3);
+  const { buckets, node } = await nodeWith(3);
   await buckets.prepare(mapOf(9, [{ name: 'sessions', by: 5, isGone: true }]));
   expect([node.held, node.dropped]).toEqual([0, ['sessions']]);
   node.dropped = [];
@@ -103,7 +83,7 @@ test('a store that missed a deletion drops the keys before adopting the newer ma
 });
 
 test('a shutdown does not let the node adopt the newer map before all keys are dropped', async () => {
-  const { buckets, node } = nodeWith(3);
+  const { buckets, node } = await nodeWith(3);
   await buckets.stop();
   await buckets.prepare(mapOf(9, [{ name: 'sessions', by: 5, isGone: true }]));
   expect(node.held).toBe(0);

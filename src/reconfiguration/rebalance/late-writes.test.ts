@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { settledMap } from '../../../test/support/cluster-maps.ts';
 import type { Arrangement, ChangeStep, ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { nodeId, partitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
@@ -12,17 +13,7 @@ const arrangement = (...ids: readonly string[]): Arrangement => ({
 });
 const decided = (map: MapDraft): ClusterMap => ({ ...map, deciders: [] });
 const [old, next] = [arrangement('n1'), arrangement('n1', 'n2')];
-const settled: ClusterMap = {
-  number: 1,
-  clusterId: 'blue',
-  partitions: 8,
-  replication: 1,
-  origin: '',
-  present: old,
-  change: undefined,
-  deciders: [],
-  lost: [],
-};
+const settled = settledMap(old);
 const none = { nodes: [], stores: [] };
 const copy = decided(beginChange(settled, next, none));
 const stepAfter = (map: ClusterMap, step: ChangeStep, present: Arrangement, other: Arrangement): ClusterMap =>

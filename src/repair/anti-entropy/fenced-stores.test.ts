@@ -1,31 +1,24 @@
-import { crc32 } from 'node:zlib';
 import { beforeEach, expect, test } from 'vitest';
-import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import { type WiredNode, wiredNode } from '../../../test/support/services/wired-node.ts';
 import { nodeId } from '../../core/identity.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import type { HandshakeStore } from '../../core/store-process.ts';
-import { systemEnv } from '../../env/system-env.ts';
-import { GroupCommit } from '../../storage/engines/group-commit.ts';
-import { openMemoryEngine } from '../../storage/engines/memory.ts';
-import { ExchangeStore } from '../../storage/stores/exchange-store.ts';
 import type { FencedStore } from '../core/store-fence.ts';
 import { type ExchangeLog, openExchangeLog } from './exchange-log.ts';
 
 const graceMs = 1_600;
 const n3 = nodeId('n3');
+const members = ['n1', 'n2', n3];
 const ownerClass = stableOwnerClass(3);
 
 let nowMs: number;
 let mark: number;
-let commit: GroupCommit;
-let store: ExchangeStore;
+let node: WiredNode;
 let log: ExchangeLog;
 beforeEach(async () => {
   nowMs = 10_000;
   mark = 1;
-  const engine = openMemoryEngine();
-  commit = new GroupCommit({ engine, env: systemEnv() });
-  store = new ExchangeStore({ engine, crc32, commit });
+  node = await wiredNode({ members });
   log = await open();
 });
 
@@ -38,10 +31,7 @@ function open(): Promise<ExchangeLog> {
       return mark++;
     },
   };
-  const layout = {
-    map: { number: 1, origin: '' },
-    others: [{ id: 'n2' }, { id: n3 }],
-  } as unknown as ClusterLayout;
+  const [layout, store] = [node.layout, node.store.comparisons];
   return openExchangeLog({ store, runningMs: () => nowMs, identity, layout, onError }, graceMs);
 }
 
@@ -83,7 +73,7 @@ test('rejects an earlier store that was only seen before this node restarted', a
   log.checkHandshake(n3, opened(1, 0));
   const second = opened(2, 0);
   log.checkHandshake(n3, second);
-  await commit.flush();
+  await node.store.flush();
   log = await open();
   await relyOn(second, 300);
   expect(log.checkHandshake(n3, opened(1, 200))).toContain('older than deletions');
@@ -134,9 +124,7 @@ test('a future replica rejects the stores that current replicas reject, even aft
     [2, 300],
   ]);
 
-  const engine = openMemoryEngine();
-  commit = new GroupCommit({ engine, env: systemEnv() });
-  store = new ExchangeStore({ engine, crc32, commit });
+  node = await wiredNode({ members });
   const next = await open();
   // The node has since received a third disk, which is the only one that the future replica has seen.
   next.checkHandshake(n3, opened(3, 350));

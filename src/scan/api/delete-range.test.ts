@@ -1,11 +1,6 @@
-import { afterAll, beforeAll, expect, test } from 'vitest';
-import {
-  type ClientPort,
-  type Clients,
-  clientsOf,
-  startClientPort,
-  testBucket,
-} from '../../../test/support/grpc/client-port.ts';
+import { afterAll, expect, test } from 'vitest';
+import { testBucket } from '../../../test/support/grpc/client-port.ts';
+import { connectedPort } from '../../../test/support/grpc/connected-port.ts';
 import { memoryScans } from '../../../test/support/services/memory-scans.ts';
 import type { Strength } from '../../core/consistency-level.ts';
 import { OperationError } from '../../core/failure.ts';
@@ -15,23 +10,13 @@ import { StartDeleteRequest } from '../../gen/kindred/v1/operation.ts';
 import type { FoundKeys, ScanBucket } from '../range-scan.ts';
 import { type DeleteRangeDependencies, deleteRange, deleteRangeOf } from './delete-range.ts';
 
-let port: ClientPort;
-let clients: Clients;
-
-beforeAll(async () => {
-  const buckets = [
-    { ...testBucket, name: 'weak', readLevel: 'one' },
-    { ...testBucket, name: 'strong', readLevel: 'three' },
-    { ...testBucket, name: 'spread', readLevel: 'local-one', copies: { eu: 2, us: 1 } },
-  ] as const;
-  port = await startClientPort({ buckets });
-  clients = clientsOf(port.address);
-});
-
-afterAll(async () => {
-  clients.channel.close();
-  await port.stop();
-});
+const buckets = [
+  { ...testBucket, name: 'weak', readLevel: 'one' },
+  { ...testBucket, name: 'strong', readLevel: 'three' },
+  { ...testBucket, name: 'spread', readLevel: 'local-one', copies: { eu: 2, us: 1 } },
+] as const;
+const { port, clients, close } = await connectedPort({ buckets });
+afterAll(close);
 
 /** A range deletion whose scan is supplied by the test. */
 class Deletion {

@@ -1,31 +1,11 @@
 import { expect, test } from 'vitest';
-import { ControlledEngine } from '../../../test/support/fakes/controlled-engine.ts';
-import { nodeId, partitionId } from '../../core/identity.ts';
+import { wiredNode } from '../../../test/support/services/wired-node.ts';
+import { partitionId } from '../../core/identity.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
-import { systemEnv } from '../../env/system-env.ts';
-import { type DataStore, openDataStore } from '../data-store.ts';
+import type { StorageEngine } from '../engine.ts';
+import { openMemoryEngine } from '../engines/memory.ts';
 
-/** Keeps its contents after closing, so that tests can inspect them. */
-class KeptEngine extends ControlledEngine {
-  override close(): Promise<void> {
-    return Promise.resolve();
-  }
-}
-
-function open(engine: KeptEngine): Promise<DataStore> {
-  return openDataStore(
-    { env: systemEnv(), openEngine: async () => engine, onCommit: () => {} },
-    {
-      kind: 'memory',
-      path: '/data/n1',
-      integrityCheck: 'full',
-      clusterId: 'blue',
-      nodeId: nodeId('n1'),
-      partitionCount: 64,
-      hintBytesMax: 1_000,
-    },
-  );
-}
+const open = async (engine: StorageEngine) => (await wiredNode({ engine })).store;
 
 const place = { ownerClass: stableOwnerClass(3), partition: partitionId(7) };
 const promise = { round: 5, leader: { store: 9, process: 1_700_000_000_000_000 }, floor: 3 };
@@ -34,7 +14,7 @@ const promise = { round: 5, leader: { store: 9, process: 1_700_000_000_000_000 }
 const engineKey = Uint8Array.of(8, 3, 0, 7);
 
 test('a promise survives a restart and is removed when its partition moves away', async () => {
-  const engine = new KeptEngine();
+  const engine = openMemoryEngine();
   const store = await open(engine);
   expect(store.promises.get(place).round).toBe(0);
   const storing = store.promises.put(place, promise);
@@ -51,7 +31,7 @@ test('a promise survives a restart and is removed when its partition moves away'
 });
 
 test('a store with a corrupt promise stops voting under its replica ID', async () => {
-  const engine = new KeptEngine();
+  const engine = openMemoryEngine();
   const store = await open(engine);
   await store.promises.put(place, promise);
   const value = new Uint8Array(engine.get(engineKey) ?? []);

@@ -3,7 +3,7 @@
 import { afterEach, beforeEach } from 'vitest';
 import type { Env } from '../../../src/env/env.ts';
 import type { FrameStream, Listener, Network, PeerChannel } from '../../../src/env/network.ts';
-import type { Hello } from '../../../src/gen/kindred/peer/v1/peer.ts';
+import { Hello } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import type { CallOutcome } from '../../../src/peer-link/call-outcome.ts';
 import type { PeerLinkDependencies, PeerLinkOptions } from '../../../src/peer-link/link-options.ts';
 import type { CallBody, ReplyBody } from '../../../src/peer-link/peer-calls.ts';
@@ -138,7 +138,7 @@ export function networkBed(open: () => Promise<NetworkHarness>): NetworkBed {
 }
 
 export function helloOf(nodeId: string, change: Partial<Hello> = {}): Hello {
-  return {
+  return Hello.fromPartial({
     protocolVersion: 1,
     clusterId: 'test',
     nodeId,
@@ -146,15 +146,8 @@ export function helloOf(nodeId: string, change: Partial<Hello> = {}): Hello {
     configuration: '{"members":[{"host":"a","id":"n1"},{"host":"b","id":"n2"}],"replication":3}',
     softwareVersion: '0.9.0',
     generation: 1,
-    openedAtMark: 0,
-    formerReplicaId: 0,
-    formerMark: 0,
-    newestProtocolVersion: 0,
-    storageFormat: 0,
-    newestStorageFormat: 0,
-    mapNumber: 0,
     ...change,
-  };
+  });
 }
 
 /** A fake replica that records its calls. A read returns its key, and a merge returns `changed`. */
@@ -209,42 +202,6 @@ export class Replica {
           keepsHints: false,
           promises: [],
         },
-      }),
-    tellMap: (value, context) =>
-      this.#take({ $case: 'tellMap', value }, context, { $case: 'toldMap', value: { map: value.map } }),
-    voteOnMap: (value, context) =>
-      this.#take({ $case: 'voteOnMap', value }, context, {
-        $case: 'mapVote',
-        value: {
-          granted: true,
-          store: 7,
-          promised: value.ballot,
-          acceptedBallot: 0,
-          accepted: '',
-          map: '',
-        },
-      }),
-    readChange: (value, context) =>
-      this.#take({ $case: 'readChange', value }, context, {
-        $case: 'changeProgress',
-        value: {
-          number: 2,
-          store: 7,
-          done: true,
-          waitsFor: '',
-          partitions: 0,
-          partitionsDone: 0,
-          records: 0,
-          bytes: 0,
-          diskFree: 0,
-          settledEpoch: 0,
-          droppedUpTo: 0,
-        },
-      }),
-    readRange: (value, context) =>
-      this.#take({ $case: 'readRange', value }, context, {
-        $case: 'recordRange',
-        value: { entries: [], more: false },
       }),
   };
 

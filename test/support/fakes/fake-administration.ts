@@ -3,7 +3,6 @@
 import { clusterService } from '../../../src/admin/cluster-service.ts';
 import { type TopologyDependencies, topologyService } from '../../../src/admin/topology-service.ts';
 import { ClusterLayout } from '../../../src/config/cluster-layout.ts';
-import { parseConfig } from '../../../src/config/parse-config.ts';
 import type {
   Arrangement,
   ClusterMap,
@@ -40,17 +39,13 @@ import { copiesLeft } from '../../../src/reconfiguration/core/copies-left.ts';
 import { mapWithAccess } from '../../../src/reconfiguration/core/map-with-access.ts';
 import { recoveredMap } from '../../../src/reconfiguration/core/recovered-map.ts';
 import type { Rejection } from '../../../src/reconfiguration/core/rejection.ts';
+import { localMember } from '../services/local-member.ts';
+import { configOf } from '../services/wired-node.ts';
 import { partial } from './partial.ts';
 
 const mebibyte = 1024 * 1024;
 const sizeLimits = { frameBytesMax: 40 * mebibyte, recordBytesMax: 8 * mebibyte };
 const hash64 = await loadHash64();
-const memberOf = (id: string) => ({ id, host: '127.0.0.1', zone: id, ...portsOf(Number(id.slice(1))) });
-const portsOf = (index: number) => ({
-  client_port: 7400 + index,
-  peer_port: 7500 + index,
-  http_port: 7600 + index,
-});
 
 /** Has members n1, n2 and n3, with 64 partitions and three replicas. Nodes n4 and n5 are waiting to join. */
 export class FakeAdministration implements Pick<ClusterAdministration, keyof ClusterAdministration> {
@@ -67,14 +62,8 @@ export class FakeAdministration implements Pick<ClusterAdministration, keyof Clu
   readonly #plans = new Map<string, Arrangement>();
 
   constructor() {
-    const { config } = parseConfig({
-      flags: [
-        { path: 'node', value: 'n1', name: '--node' },
-        { path: 'cluster.id', value: 'shop-eu', name: '--cluster-id' },
-        { path: 'cluster.partitions', value: '64', name: '--set' },
-        { path: 'members', value: ['n1', 'n2', 'n3', 'n4', 'n5'].map(memberOf), name: '--member' },
-      ],
-    });
+    const members = ['n1', 'n2', 'n3', 'n4', 'n5'].map((id) => ({ ...localMember(id), zone: id }));
+    const config = configOf({ members, settings: { 'cluster.id': 'shop-eu' } });
     this.#waiting = config.members.slice(3);
     this.layout = new ClusterLayout({ ...config, members: config.members.slice(0, 3) }, hash64);
   }
@@ -238,7 +227,7 @@ export async function startClusterPort(
           sizeLimits,
           layout: administration.layout,
         }),
-        topologyService(topologyOf(administration), parseConfig({}).config.limits),
+        topologyService(topologyOf(administration), configOf().limits),
       ],
       descriptors,
       reportIncident: (error) => {
