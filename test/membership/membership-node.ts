@@ -84,7 +84,7 @@ export class MembershipNode {
       replicaId: index * 64 + life,
       // The full text would be 100 KB for 1,000 members, and a run has many handshakes.
       configuration: layoutDigest,
-      softwareVersion: '0.0.0',
+      softwareVersion: '0.9.0',
       generation,
     });
     const hello = (): Hello => own;

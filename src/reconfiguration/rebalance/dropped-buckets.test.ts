@@ -27,7 +27,7 @@ async function nodeWith(held: number) {
     },
     async *bucketEntries(_, name) {
       node.dropped = [name];
-      while (node.held > 0) yield [Buffer.from(name), { kind: 'found', record: Uint8Array.of() }];
+      while (node.held > 0) yield [Buffer.from(name), { kind: 'found', record: Uint8Array.of() }] as const;
     },
   });
   replace(store, { flush: async () => void node.flushes++ });

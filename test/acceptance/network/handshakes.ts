@@ -14,7 +14,7 @@ export function handshakes({ harness, serve, link }: NetworkBed): void {
       [
         'another protocol',
         { protocolVersion: 2 },
-        'peer protocol versions differ: 2 on "n1" (0.1.0), 1 on "n2" (0.1.0)',
+        'peer protocol versions differ: 2 on "n1" (0.9.0), 1 on "n2" (0.9.0)',
       ],
       ['a non-member', { nodeId: 'n9' }, '"n9" is not a member in the configuration of "n2"'],
       [
