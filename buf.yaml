@@ -11,14 +11,11 @@ lint:
 breaking:
   use:
     - FILE
+    - FIELD_NO_DELETE_UNLESS_NUMBER_RESERVED
   ignore:
     - proto/google
     - proto/grpc
-  # Some names were reserved for what was to come (proto/README.md), and it has: values that merge, conditions.
-  # `Key` gave its reserved number 3 to what it was reserved for: `group`.
+  # No program uses the protocol between nodes, so it may drop a field if it reserves the number.
   ignore_only:
-    RESERVED_ENUM_NO_DELETE:
-      - proto/kindred/v1/types.proto
-    RESERVED_MESSAGE_NO_DELETE:
-      - proto/kindred/v1/kv.proto
-      - proto/kindred/v1/types.proto
+    FIELD_NO_DELETE:
+      - proto/kindred/peer
