@@ -20,7 +20,7 @@ export const releaseCommits = {
 export type Release = keyof typeof releaseCommits;
 
 /** The only release whose nodes, clients and commands work with this one. The older ones only supply data and backups. */
-export const previousRelease = '0.8.0' satisfies Release;
+export const previousRelease: Release = '0.8.0';
 
 export const previousCommit: string = releaseCommits[previousRelease];
 

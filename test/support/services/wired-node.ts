@@ -142,7 +142,7 @@ export async function replyOf(
 
 /** Limits a record to 64 KiB. */
 export const smallRecords = {
-  'limits.record_bytes_max': 64 * 1024,
+  'limits.record_bytes_max': 65_536,
   buckets: [{ name: 'default', value_bytes_max: 1024 }],
 } as const;
 
