@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 import { encodeRecord } from '../../../src/core/causality/record-codec.ts';
 import { replicaId } from '../../../src/core/identity.ts';
 import { recordKeyOf } from '../../../src/core/layout/record-key.ts';
+import { encodeHint } from '../../../src/storage/stores/hint-format.ts';
 import { sealValue } from '../../../src/storage/value-envelope.ts';
 import { done, HandMadeHistory, seen } from '../../checkers/hand-made-history.ts';
 import type { MemoryLoss, WriteAttempt } from '../../checkers/history.ts';
@@ -47,7 +48,9 @@ class Disks {
       requestId: undefined,
     };
     const record = encodeRecord({ clock: [dot], versions: [version] }, crc32);
-    return this.puts(node, sealValue(crc32, key, record), { synced, key });
+    const hint = { record, keptAtMicros: 1, receiverMark: 0, counted: true, madeHere: true, unsent: false };
+    const payload = key === engineKey ? record : encodeHint(hint);
+    return this.puts(node, sealValue(crc32, key, payload), { synced, key });
   }
 
   puts(node: string, value: Uint8Array, { synced = true, key = engineKey } = {}): this {
