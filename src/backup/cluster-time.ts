@@ -10,6 +10,7 @@ export function clusterTimeMs(client: Endpoints): Promise<number> {
       includeTokens: false,
     });
     if (clusterTime?.micros !== undefined) return clusterTime.micros / 1000;
-    throw unconfirmed(node, `the cluster's time can't be confirmed, because ${clusterTime?.reason}`);
+    const reason = clusterTime?.reason ?? 'the node does not report it. Use the command of its own release';
+    throw unconfirmed(node, `the cluster's time can't be confirmed, because ${reason}`);
   });
 }

@@ -419,7 +419,7 @@ export const settings = z.strictObject({
     copy_of: id().optional(),
     /**
      * Confirms that you have stopped every node of an [older release](docs/operating/upgrading.md#upgrade-from-an-older-release). The
-     * node then migrates its data directory without checking the other members' releases. Set it for one start only, because a node
+     * node then migrates its data directory without checking the other members' releases. Remove it after the migration, because a node
      * that migrates while older members are running can lock them out of the cluster.
      */
     offline_upgrade: z.boolean().default(false),

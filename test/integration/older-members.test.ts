@@ -76,7 +76,7 @@ test('a cluster whose nodes are all stopped upgrades directly, and needs the set
   cluster.node(0).start();
   await expectRefusal(
     cluster.node(0),
-    'stop all nodes, and start each one once with --set storage.offline_upgrade=true',
+    'stop all nodes, and start each one with --set storage.offline_upgrade=true',
   );
 
   for (const node of cluster.nodes) node.start(['--set', 'storage.offline_upgrade=true']);

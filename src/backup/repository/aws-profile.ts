@@ -3,7 +3,7 @@
 import { homedir } from 'node:os';
 import { loadSharedConfigFiles } from '@smithy/core/config';
 import { expandHome } from '../../toolkit/home-path.ts';
-import type { Terminal } from '../../toolkit/output/terminal.ts';
+import { type Terminal, UsageError } from '../../toolkit/output/terminal.ts';
 
 /** A nested setting has a name such as `s3.endpoint_url`. */
 export type AwsProfile = Readonly<Record<string, string | undefined>>;
@@ -17,6 +17,14 @@ export async function readAwsProfile(environment: Terminal['environment']): Prom
     filepath: expandHome(environment['AWS_SHARED_CREDENTIALS_FILE'] || '~/.aws/credentials', home),
     ignoreCache: true,
   });
+  // The SDK skips the sections of the configuration file whose names have other characters.
+  const isRead = name in configFile || (name in credentialsFile && /^[\w@+.%:/-]+$/.test(name));
+  const hasEndpoint = environment['AWS_ENDPOINT_URL_S3'] || environment['AWS_ENDPOINT_URL'];
+  if (name !== 'default' && !isRead && !hasEndpoint)
+    throw new UsageError(
+      `cannot read the profile ${JSON.stringify(name)} in AWS_PROFILE, which may name the S3 server. Check that the profile exists, ` +
+        'and that its name has only ASCII letters, digits, hyphens and underscores',
+    );
   const profile = { ...credentialsFile[name], ...configFile[name] };
   return { ...profile, ...configFile[`services.${profile['services']}`] };
 }

@@ -89,6 +89,17 @@ test.each([
   expect([endpoint, region, forcePathStyle]).toEqual(expected);
 });
 
+test.each(['büro', 'missing'])(
+  'a backup never goes to AWS because the profile %s is unreadable',
+  async (name) => {
+    const AWS_CONFIG_FILE = file('config', '[profile büro]\nendpoint_url = https://garage.example.com');
+    const AWS_SHARED_CREDENTIALS_FILE = file('credentials', '[büro]\naws_access_key_id = a');
+    const environment = { HOME: devNull, AWS_CONFIG_FILE, AWS_SHARED_CREDENTIALS_FILE, AWS_PROFILE: name };
+    await expect(readAwsProfile(environment)).rejects.toThrow(`cannot read the profile "${name}"`);
+    await expect(readAwsProfile({ ...environment, AWS_ENDPOINT_URL: 'http://minio' })).resolves.toBeDefined();
+  },
+);
+
 test("uses a profile's endpoint, region and CA bundle", async () => {
   const { environment, requests, headers } = await tlsServer();
   const profile = `[default]\nendpoint_url = ${environment.AWS_ENDPOINT_URL}\nregion = garage\nca_bundle = ${bundle}`;

@@ -3,8 +3,10 @@ import { memberOf } from '../../../test/support/cluster-maps.ts';
 import { adoptMap, wiredNode } from '../../../test/support/services/wired-node.ts';
 import type { MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { shardsOf } from '../../core/cluster-map/shards.ts';
+import { baseFormat, newestFormat } from '../../core/format-numbers.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { GrpcNetwork } from '../../peer-link/grpc-network.ts';
+import { oldestPeerRelease } from '../../previous-release/oldest-peer.ts';
 import { JoinError, type WaitToJoinOptions, waitToJoin } from './wait-to-join.ts';
 
 const env = systemEnv();
@@ -14,7 +16,11 @@ const member = (id: string, peerPort: number) => memberOf(id, { peerPort });
 /** Starts member n1 on a free port. */
 async function startMember(clusterId = 'shop') {
   const network = new GrpcNetwork({ env });
-  const { layout, waitingNodes: waiting } = await wiredNode({
+  const {
+    layout,
+    store,
+    waitingNodes: waiting,
+  } = await wiredNode({
     network,
     settings: { 'cluster.id': clusterId },
   });
@@ -24,7 +30,7 @@ async function startMember(clusterId = 'shop') {
   const adopt = (members: readonly MapMember[], number = layout.version + 1): void =>
     adoptMap({ layout }, { number, present: { ...layout.map.present, members } });
   adopt([member('n1', port)]);
-  return { network, waiting, layout, adopt, port };
+  return { network, waiting, layout, store, adopt, port };
 }
 
 function join(network: GrpcNetwork, port: number, more: Partial<WaitToJoinOptions> = {}) {
@@ -53,6 +59,21 @@ test('a node waits until the map includes it, and members list it as waiting', a
   adopt([...layout.map.present.members, member('n4', 999)]);
   expect(await joining.map).toEqual(layout.map);
   await expect.poll(() => waiting.list).toEqual([]);
+  await network.close();
+});
+
+test('a node of the previous release cannot be added once the cluster has the newest format', async () => {
+  const { network, waiting, store, port } = await startMember();
+  await store.identity.saveFormat(baseFormat);
+  const previous = { softwareVersion: oldestPeerRelease };
+  join(network, port, previous).map.catch(() => {});
+  await expect.poll(() => waiting.list).toHaveLength(1);
+  expect(await waiting.addressProblem(['n4'])).toBeUndefined();
+
+  await store.identity.saveFormat(newestFormat);
+  expect(await waiting.addressProblem(['n4'])).toContain('n4 runs release 0.8.0');
+  const late = join(network, port, previous);
+  await expect(late.map).rejects.toThrow('Start it with the release of the members');
   await network.close();
 });
 

@@ -13,7 +13,7 @@ import type { Timers } from '../../env/env.ts';
 import type { FrameStream, Network } from '../../env/network.ts';
 import { type FoundingVote, WaitRequest, WaitResponse } from '../../gen/kindred/peer/v1/peer.ts';
 import { identifyMember } from '../../peer-link/identify.ts';
-import { isTooOld, tooOldText } from '../../previous-release/oldest-peer.ts';
+import { joinProblem } from '../../previous-release/oldest-peer.ts';
 import type { UidUpgrade } from '../founding/uid-upgrade.ts';
 
 export interface WaitingNode extends MapMember {
@@ -32,14 +32,20 @@ export class WaitingNodes implements BackgroundService {
   readonly #waiting = new Map<FrameStream, WaitingNode | undefined>();
   readonly #dialing: { readonly network: Network; readonly timers: Timers };
   readonly #uid: UidUpgrade;
+  readonly #identity: NodeContext['store']['identity'];
 
   constructor({
     layout,
     env,
     network,
     uid,
-  }: Pick<NodeContext, 'layout' | 'env'> & { readonly network: Network; readonly uid: UidUpgrade }) {
+    store,
+  }: Pick<NodeContext, 'layout' | 'env' | 'store'> & {
+    readonly network: Network;
+    readonly uid: UidUpgrade;
+  }) {
     this.#uid = uid;
+    this.#identity = store.identity;
     this.#dialing = { network, timers: env.timers };
     this.#layout = layout;
     layout.onChange(() => {
@@ -59,9 +65,15 @@ export class WaitingNodes implements BackgroundService {
     return [...byId.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
   }
 
-  /** Dials these waiting machines, and describes an address that doesn't lead to its node. A change would wait for that node forever. */
+  /** Dials these waiting machines, and describes a wrong address or release. A change would wait for such a node forever. */
   async addressProblem(machines: readonly string[]): Promise<string | undefined> {
-    const nodes = this.list.filter((node) => node.listens === true && machines.includes(machineOf(node)));
+    const chosen = this.list.filter((node) => machines.includes(machineOf(node)));
+    // The cluster may have switched its format while a node was waiting.
+    const [problem] = chosen.flatMap(
+      (node) => joinProblem({ ...node, nodeId: node.id }, this.#identity.format) ?? [],
+    );
+    if (problem !== undefined) return problem;
+    const nodes = chosen.filter(({ listens }) => listens === true);
     const found = await Promise.all(
       nodes.map(async (node) => (await identifyMember(this.#dialing, node))?.nodeId),
     );
@@ -118,7 +130,8 @@ export class WaitingNodes implements BackgroundService {
   #rejectionOf(request: WaitRequest): string | undefined {
     const { clusterId, nodeId: id, host, machine, shards = 0 } = request;
     const { map } = this.#layout;
-    if (isTooOld(request.softwareVersion)) return tooOldText(request);
+    const problem = joinProblem(request, this.#identity.format);
+    if (problem !== undefined) return problem;
     if (clusterId !== '' && clusterId !== map.clusterId)
       return `the cluster is called ${JSON.stringify(map.clusterId)}, not ${JSON.stringify(clusterId)}`;
     const isShard = (name: string): boolean =>

@@ -198,6 +198,6 @@ async function requireSpace(
     'disk-full',
     `${subject} ${Math.ceil(neededBytes / 2 ** 20)} MiB of free disk space including storage.reserve_bytes, but only ` +
       `${Math.floor(space.free / 2 ** 20)} MiB is free. Enlarge the disk or free up space, then restart the node. Alternatively, ` +
-      'start it with an empty data directory to rebuild it from its peers',
+      'start it with release 0.8.0, which can keep using LevelDB, and replace it with a new node',
   );
 }

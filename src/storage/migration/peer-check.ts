@@ -55,6 +55,6 @@ export function checkPeers(engine: StorageEngine, options: PeerCheckOptions, all
     `this release can only share a cluster with ${oldestPeerRelease} or later, and these members may run an older one: ` +
       `${[...new Set(obstacles)].join(', ')}. The data in ${options.path} was not modified. To upgrade without downtime, first run ` +
       `${oldestPeerRelease} on every node, including this one, until "kindred status" shows all of them up. Otherwise, stop all ` +
-      'nodes, and start each one once with --set storage.offline_upgrade=true',
+      'nodes, and start each one with --set storage.offline_upgrade=true until it logs that it has migrated its data directory',
   );
 }

@@ -120,7 +120,9 @@ describe('identity', () => {
       }
       await engine.write([{ kind: 'delete', key }], { sync: true });
       // These entries are optional.
-      const isOptional = ['\0epoch-replica', '\0founding'].includes(Buffer.from(key).toString('latin1'));
+      const isOptional = ['\0epoch-replica', '\0written-format'].includes(
+        Buffer.from(key).toString('latin1'),
+      );
       if (!isOptional) await expect(open()).rejects.toMatchObject({ code: 'damaged' });
       await engine.write([{ kind: 'put', key, value }], { sync: true });
     }
