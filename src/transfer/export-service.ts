@@ -102,14 +102,7 @@ export async function exportRecords(
 }
 
 function exportOf(
-  {
-    range,
-    resumeToken,
-    local,
-    reportTransactions,
-    omitExpired,
-    allowIncomplete = false,
-  }: ExportRequest,
+  { range, resumeToken, local, reportTransactions, omitExpired, allowIncomplete = false }: ExportRequest,
   named: NamedRange,
   whole: WholeExport | undefined,
   call: StreamingCall<ExportResponse>,

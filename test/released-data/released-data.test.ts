@@ -34,8 +34,9 @@ test.for(samples)('the data of release %s opens on %s', async ([release, engine]
   using sample = await unpackSample(release, engine);
   await using cluster = await openSample(sample, release, engine);
   const [first] = cluster.nodes;
-  // An unpacked directory is a copy, and copies don't vote until the cluster is recovered.
-  if (release !== '0.1.0') await first!.cluster.recoverCluster({ confirm: 'kindred' });
+  // An unpacked directory is a copy, and copies don't vote until the cluster is recovered, which fails until the nodes have connected.
+  if (release !== '0.1.0')
+    await expect.poll(() => first!.cluster.recoverCluster({ confirm: 'kindred' })).toBeDefined();
 
   const all = { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_ALL } as const;
   const options = release === '0.1.0' ? { strength: all } : {};
