@@ -82,6 +82,7 @@ edition = "2024"
 base64 = "0.22"
 bytes = "1"
 kindred-db-client = { path = ${JSON.stringify(client)}, features = ["testing", "tls"] }
+log = "0.4"
 serde = { version = "1", features = ["derive"] }
 serde_json = "1"
 tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
