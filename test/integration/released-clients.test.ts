@@ -112,9 +112,9 @@ test('the CLI reads, writes, backs up and reports the cluster', async () => {
   expect(await kindred('get', 'cart')).toBe('milk');
   expect(await kindred('scan', '--prefix', 'cart')).toContain('cart');
   expect(await kindred('inspect', 'cart')).toMatch(/n1-[01]/);
-  expect(await kindred('cluster', 'status')).toContain('n3-1');
+  expect(await kindred('cluster', 'status')).toMatch(/^n3 +member/m);
   await expect
     .poll(() => kindred('status'), { timeout: 60_000, interval: 1000 })
-    .toContain('6 of 6 nodes up');
+    .toContain('3 of 3 machines up');
   await kindred('backup', 'saved');
 });
