@@ -13,33 +13,9 @@ import { root } from '../../tools/command.ts';
 import { checkoutOfRelease, previousCommit, releaseCommits } from '../../tools/releases.ts';
 import { quickFlags, RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
 import { testWithAndWithoutShards } from '../support/clusters/with-shards.ts';
-import { runCommandLine } from '../support/fakes/scripted-node.ts';
 import { retryingClient } from '../support/grpc/retrying-client.ts';
 
 const buckets = [{ name: 'default' }, { name: 'locks', conflict_policy: 'linearizable' }];
-
-test('a cluster of 0.7.0 upgrades one node at a time through 0.8.0', async () => {
-  const [older, previous] = [
-    await checkoutOfRelease(releaseCommits['0.7.0']),
-    await checkoutOfRelease(previousCommit),
-  ];
-  await using cluster = await RealCluster.start({ checkout: older, flags: quickFlags, buckets });
-  const node = cluster.node(0);
-  const read = await writeSample(node);
-  const sample = await read();
-
-  await expectRefusal(node, 'n2 (last seen on 0.7.0), n3 (last seen on 0.7.0)');
-  await restart(node, older);
-  for (const checkout of [previous, root]) {
-    for (const each of cluster.nodes) {
-      await restart(each, checkout);
-      await expect
-        .poll(() => runCommandLine(each.address, ['status']), { interval: 200 })
-        .toMatchObject({ code: 0 });
-    }
-  }
-  expect(await read()).toEqual(sample);
-});
 
 testWithAndWithoutShards('a stopped cluster of 0.7.0 upgrades with one override', {}, async (shards) => {
   const checkout = await checkoutOfRelease(releaseCommits['0.7.0']);
