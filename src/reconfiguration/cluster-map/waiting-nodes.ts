@@ -5,6 +5,7 @@
 
 import type { NodeContext } from '../../context/node-context.ts';
 import { encodeMap, type MapMember, targetOf } from '../../core/cluster-map/cluster-map.ts';
+import { baseFormat } from '../../core/format-numbers.ts';
 import { hostPort } from '../../core/host-port.ts';
 import { nodeId } from '../../core/identity.ts';
 import { machineOf, shardId, shardsMax } from '../../core/layout/machines.ts';
@@ -130,7 +131,9 @@ export class WaitingNodes implements BackgroundService {
   #rejectionOf(request: WaitRequest): string | undefined {
     const { clusterId, nodeId: id, host, machine, shards = 0 } = request;
     const { map } = this.#layout;
-    const problem = joinProblem(request, this.#identity.format);
+    // A late founder learns the format from the founding record, and then exits instead of waiting.
+    const format = request.founding === undefined ? this.#identity.format : baseFormat;
+    const problem = joinProblem(request, format);
     if (problem !== undefined) return problem;
     if (clusterId !== '' && clusterId !== map.clusterId)
       return `the cluster is called ${JSON.stringify(map.clusterId)}, not ${JSON.stringify(clusterId)}`;
