@@ -59,6 +59,8 @@ export interface ScanStreamOptions<Read, Row, Response>
   readonly isFiltered?: boolean;
   /** Converts a key to a row, or returns `undefined` to skip the key. */
   readonly rowOf: (found: FoundKey<Read>) => MaybePromise<FoundRow<Row> | undefined>;
+  /** If set, receives each row with the token that resumes the scan after that row. */
+  readonly setRowToken?: ((row: Row, token: Uint8Array) => void) | undefined;
   /** Called before the first key is read. */
   readonly onStart?: (() => Promise<void>) | undefined;
   /**
@@ -126,7 +128,7 @@ class FoundStream<Read, Row, Response> {
   readonly #options: ScanStreamOptions<Read, Row, Response>;
   /** See `StreamTokens`. */
   readonly #scope: Uint8Array;
-  /** The position after the last row that was sent. */
+  /** The position after the last key that was read. */
   #position: ScanPosition;
   /** Totals for the whole scan. */
   readonly #total: { rows: number; bytes: number };
@@ -164,6 +166,7 @@ class FoundStream<Read, Row, Response> {
   async run(): Promise<boolean> {
     const { named, strength, records, withDeleted, groups, witnesses, read, limit, onStart, onEnd } =
       this.#options;
+    const { setRowToken } = this.#options;
     const { scanBucket, partitions } = this.#scans;
     const { bucket, range } = named;
     const rowsMax = limit === undefined ? Number.POSITIVE_INFINITY : this.#total.rows + limit;
@@ -193,11 +196,10 @@ class FoundStream<Read, Row, Response> {
         const made = this.#options.rowOf(key);
         const row = made instanceof Promise ? await made : made;
         if (row !== undefined) this.#add(row);
+        this.#position = { partition, after: groups === true ? endOfGroup(key.recordKey) : key.recordKey };
+        if (row?.row !== undefined) setRowToken?.(row.row, this.#token());
         const isAtLimit = this.#total.rows === rowsMax;
-        if (isAtLimit || this.#isFull) {
-          this.#position = { partition, after: groups === true ? endOfGroup(key.recordKey) : key.recordKey };
-          await this.#send(false);
-        }
+        if (isAtLimit || this.#isFull) await this.#send(false);
         if (isAtLimit || this.#call.cancelled) return !this.#call.cancelled;
       }
       // Resuming from the final token returns no rows.
@@ -242,15 +244,23 @@ class FoundStream<Read, Row, Response> {
     this.#total.bytes += bytes;
   }
 
+  #token(): Uint8Array {
+    const { rows, bytes } = this.#total;
+    return this.#scans.resumeTokens.encode({ position: this.#position, rows, bytes }, this.#scope);
+  }
+
   /** Sends a message and waits for flow control. */
   async #send(done: boolean): Promise<void> {
     const { named, messageOf } = this.#options;
     const { range } = named;
-    const position = this.#position;
     const { rows, bytes } = this.#total;
-    const fraction = done ? 1 : fractionDone(range, position.partition, this.#scans.partitions);
-    const resumeToken = this.#scans.resumeTokens.encode({ position, rows, bytes }, this.#scope);
-    const message = { rows: this.#rows, resumeToken, progress: { fraction, rows, bytes }, done };
+    const fraction = done ? 1 : fractionDone(range, this.#position.partition, this.#scans.partitions);
+    const message = {
+      rows: this.#rows,
+      resumeToken: this.#token(),
+      progress: { fraction, rows, bytes },
+      done,
+    };
     const sent = this.#call.send(messageOf(message));
     this.#rows = [];
     this.#bytes = 0;

@@ -92,8 +92,13 @@ function scanOf(
     groups: content === 'groups',
     read: (recordKey) => responses.read(recordKey),
     rowOf: conflictsOnly ? (found) => rowIf(responses.isConflict(found), found, rowOf) : rowOf,
+    setRowToken: request.rowTokens === true ? setRowToken : undefined,
     messageOf: (message) => message,
   };
+}
+
+function setRowToken(row: ScanRow, token: Uint8Array): void {
+  row.resumeToken = token;
 }
 
 type ScannedRow = MaybePromise<FoundRow<ScanRow> | undefined>;

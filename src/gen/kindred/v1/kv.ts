@@ -233,7 +233,15 @@ export interface PutRequest {
    *
    * Set this field in a read-modify-write, and set `expiry` to what you have read.
    */
-  inheritsExpiry?: boolean | undefined;
+  inheritsExpiry?:
+    | boolean
+    | undefined;
+  /**
+   * Whether the bucket's default TTL, if it has one, overrides `expiry` and `inherits_expiry`. Together with those
+   * fields, it lets a read-modify-write restart the default TTL without ever removing an expiration time.
+   * Default: false.
+   */
+  prefersDefaultTtl?: boolean | undefined;
 }
 
 /** A request to wait in the queue of a lock. */
@@ -1010,7 +1018,11 @@ export interface ScanRequest {
    * responses that have a resume token but no rows. A row with versions lists all siblings, even if
    * `options.on_conflict` is `PICK_LATEST`. `CONTENT_GROUPS` is not allowed. Default: false.
    */
-  conflictsOnly?: boolean | undefined;
+  conflictsOnly?:
+    | boolean
+    | undefined;
+  /** Whether to set `ScanRow.resume_token`, so that you can stop after any row. Default: false. */
+  rowTokens?: boolean | undefined;
 }
 
 /** What a scan returns for each key. */
@@ -1116,7 +1128,11 @@ export interface ScanRow {
     | Key
     | undefined;
   /** The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`. */
-  result: GetResponse | undefined;
+  result:
+    | GetResponse
+    | undefined;
+  /** A token for resuming the scan after this row. It is set only with `ScanRequest.row_tokens`. */
+  resumeToken?: Uint8Array | undefined;
 }
 
 /** The progress of a scan. */
@@ -1366,6 +1382,7 @@ function createBasePutRequest(): PutRequest {
     keepsLater: undefined,
     waiterId: undefined,
     inheritsExpiry: undefined,
+    prefersDefaultTtl: undefined,
   };
 }
 
@@ -1416,6 +1433,9 @@ export const PutRequest: MessageFns<PutRequest> = {
     }
     if (message.inheritsExpiry !== undefined) {
       writer.uint32(112).bool(message.inheritsExpiry);
+    }
+    if (message.prefersDefaultTtl !== undefined) {
+      writer.uint32(120).bool(message.prefersDefaultTtl);
     }
     return writer;
   },
@@ -1545,6 +1565,14 @@ export const PutRequest: MessageFns<PutRequest> = {
             message.inheritsExpiry = reader.bool();
             continue;
           }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.prefersDefaultTtl = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1601,6 +1629,11 @@ export const PutRequest: MessageFns<PutRequest> = {
         : isSet(object.inherits_expiry)
         ? globalThis.Boolean(object.inherits_expiry)
         : undefined,
+      prefersDefaultTtl: isSet(object.prefersDefaultTtl)
+        ? globalThis.Boolean(object.prefersDefaultTtl)
+        : isSet(object.prefers_default_ttl)
+        ? globalThis.Boolean(object.prefers_default_ttl)
+        : undefined,
     };
   },
 
@@ -1643,6 +1676,9 @@ export const PutRequest: MessageFns<PutRequest> = {
     }
     if (message.inheritsExpiry !== undefined) {
       obj.inheritsExpiry = message.inheritsExpiry;
+    }
+    if (message.prefersDefaultTtl !== undefined) {
+      obj.prefersDefaultTtl = message.prefersDefaultTtl;
     }
     return obj;
   },
@@ -1704,6 +1740,7 @@ export const PutRequest: MessageFns<PutRequest> = {
     message.keepsLater = object.keepsLater ?? undefined;
     message.waiterId = object.waiterId ?? undefined;
     message.inheritsExpiry = object.inheritsExpiry ?? undefined;
+    message.prefersDefaultTtl = object.prefersDefaultTtl ?? undefined;
     return message;
   },
 };
@@ -5717,6 +5754,7 @@ function createBaseScanRequest(): ScanRequest {
     limit: 0,
     reverse: false,
     conflictsOnly: undefined,
+    rowTokens: undefined,
   };
 }
 
@@ -5742,6 +5780,9 @@ export const ScanRequest: MessageFns<ScanRequest> = {
     }
     if (message.conflictsOnly !== undefined) {
       writer.uint32(64).bool(message.conflictsOnly);
+    }
+    if (message.rowTokens !== undefined) {
+      writer.uint32(72).bool(message.rowTokens);
     }
     return writer;
   },
@@ -5815,6 +5856,14 @@ export const ScanRequest: MessageFns<ScanRequest> = {
             message.conflictsOnly = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.rowTokens = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5844,6 +5893,11 @@ export const ScanRequest: MessageFns<ScanRequest> = {
         : isSet(object.conflicts_only)
         ? globalThis.Boolean(object.conflicts_only)
         : undefined,
+      rowTokens: isSet(object.rowTokens)
+        ? globalThis.Boolean(object.rowTokens)
+        : isSet(object.row_tokens)
+        ? globalThis.Boolean(object.row_tokens)
+        : undefined,
     };
   },
 
@@ -5870,6 +5924,9 @@ export const ScanRequest: MessageFns<ScanRequest> = {
     if (message.conflictsOnly !== undefined) {
       obj.conflictsOnly = message.conflictsOnly;
     }
+    if (message.rowTokens !== undefined) {
+      obj.rowTokens = message.rowTokens;
+    }
     return obj;
   },
 
@@ -5889,6 +5946,7 @@ export const ScanRequest: MessageFns<ScanRequest> = {
     message.limit = object.limit ?? 0;
     message.reverse = object.reverse ?? false;
     message.conflictsOnly = object.conflictsOnly ?? undefined;
+    message.rowTokens = object.rowTokens ?? undefined;
     return message;
   },
 };
@@ -6017,7 +6075,7 @@ export const ScanResponse: MessageFns<ScanResponse> = {
 };
 
 function createBaseScanRow(): ScanRow {
-  return { key: undefined, result: undefined };
+  return { key: undefined, result: undefined, resumeToken: undefined };
 }
 
 export const ScanRow: MessageFns<ScanRow> = {
@@ -6027,6 +6085,9 @@ export const ScanRow: MessageFns<ScanRow> = {
     }
     if (message.result !== undefined) {
       GetResponse.encode(message.result, writer.uint32(18).fork()).join();
+    }
+    if (message.resumeToken !== undefined) {
+      writer.uint32(26).bytes(message.resumeToken);
     }
     return writer;
   },
@@ -6060,6 +6121,14 @@ export const ScanRow: MessageFns<ScanRow> = {
             message.result = GetResponse.decode(reader, reader.uint32());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.resumeToken = reader.bytes();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6076,6 +6145,11 @@ export const ScanRow: MessageFns<ScanRow> = {
     return {
       key: isSet(object.key) ? Key.fromJSON(object.key) : undefined,
       result: isSet(object.result) ? GetResponse.fromJSON(object.result) : undefined,
+      resumeToken: isSet(object.resumeToken)
+        ? bytesFromBase64(object.resumeToken)
+        : isSet(object.resume_token)
+        ? bytesFromBase64(object.resume_token)
+        : undefined,
     };
   },
 
@@ -6086,6 +6160,9 @@ export const ScanRow: MessageFns<ScanRow> = {
     }
     if (message.result !== undefined) {
       obj.result = GetResponse.toJSON(message.result);
+    }
+    if (message.resumeToken !== undefined) {
+      obj.resumeToken = base64FromBytes(message.resumeToken);
     }
     return obj;
   },
@@ -6099,6 +6176,7 @@ export const ScanRow: MessageFns<ScanRow> = {
     message.result = (object.result !== undefined && object.result !== null)
       ? GetResponse.fromPartial(object.result)
       : undefined;
+    message.resumeToken = object.resumeToken ?? undefined;
     return message;
   },
 };

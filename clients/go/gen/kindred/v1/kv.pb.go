@@ -394,8 +394,12 @@ type PutRequest struct {
 	//
 	// Set this field in a read-modify-write, and set `expiry` to what you have read.
 	InheritsExpiry *bool `protobuf:"varint,14,opt,name=inherits_expiry,json=inheritsExpiry,proto3,oneof" json:"inherits_expiry,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Whether the bucket's default TTL, if it has one, overrides `expiry` and `inherits_expiry`. Together with those
+	// fields, it lets a read-modify-write restart the default TTL without ever removing an expiration time.
+	// Default: false.
+	PrefersDefaultTtl *bool `protobuf:"varint,15,opt,name=prefers_default_ttl,json=prefersDefaultTtl,proto3,oneof" json:"prefers_default_ttl,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *PutRequest) Reset() {
@@ -548,6 +552,13 @@ func (x *PutRequest) GetWaiterId() string {
 func (x *PutRequest) GetInheritsExpiry() bool {
 	if x != nil && x.InheritsExpiry != nil {
 		return *x.InheritsExpiry
+	}
+	return false
+}
+
+func (x *PutRequest) GetPrefersDefaultTtl() bool {
+	if x != nil && x.PrefersDefaultTtl != nil {
+		return *x.PrefersDefaultTtl
 	}
 	return false
 }
@@ -3437,6 +3448,8 @@ type ScanRequest struct {
 	// responses that have a resume token but no rows. A row with versions lists all siblings, even if
 	// `options.on_conflict` is `PICK_LATEST`. `CONTENT_GROUPS` is not allowed. Default: false.
 	ConflictsOnly *bool `protobuf:"varint,8,opt,name=conflicts_only,json=conflictsOnly,proto3,oneof" json:"conflicts_only,omitempty"`
+	// Whether to set `ScanRow.resume_token`, so that you can stop after any row. Default: false.
+	RowTokens     *bool `protobuf:"varint,9,opt,name=row_tokens,json=rowTokens,proto3,oneof" json:"row_tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3516,6 +3529,13 @@ func (x *ScanRequest) GetReverse() bool {
 func (x *ScanRequest) GetConflictsOnly() bool {
 	if x != nil && x.ConflictsOnly != nil {
 		return *x.ConflictsOnly
+	}
+	return false
+}
+
+func (x *ScanRequest) GetRowTokens() bool {
+	if x != nil && x.RowTokens != nil {
+		return *x.RowTokens
 	}
 	return false
 }
@@ -3603,7 +3623,9 @@ type ScanRow struct {
 	// The key.
 	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	// The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`.
-	Result        *GetResponse `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
+	Result *GetResponse `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
+	// A token for resuming the scan after this row. It is set only with `ScanRequest.row_tokens`.
+	ResumeToken   []byte `protobuf:"bytes,3,opt,name=resume_token,json=resumeToken,proto3,oneof" json:"resume_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3648,6 +3670,13 @@ func (x *ScanRow) GetKey() *Key {
 func (x *ScanRow) GetResult() *GetResponse {
 	if x != nil {
 		return x.Result
+	}
+	return nil
+}
+
+func (x *ScanRow) GetResumeToken() []byte {
+	if x != nil {
+		return x.ResumeToken
 	}
 	return nil
 }
@@ -3738,7 +3767,7 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\vSTATE_FOUND\x10\x01\x12\x12\n" +
 	"\x0eSTATE_CONFLICT\x10\x02\x12\x10\n" +
 	"\fSTATE_ABSENT\x10\x03B\v\n" +
-	"\t_revision\"\xc7\x05\n" +
+	"\t_revision\"\x94\x06\n" +
 	"\n" +
 	"PutRequest\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x12'\n" +
@@ -3758,7 +3787,8 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\vkeeps_later\x18\f \x01(\bH\x04R\n" +
 	"keepsLater\x88\x01\x01\x12 \n" +
 	"\twaiter_id\x18\r \x01(\tH\x05R\bwaiterId\x88\x01\x01\x12,\n" +
-	"\x0finherits_expiry\x18\x0e \x01(\bH\x06R\x0einheritsExpiry\x88\x01\x01B\v\n" +
+	"\x0finherits_expiry\x18\x0e \x01(\bH\x06R\x0einheritsExpiry\x88\x01\x01\x123\n" +
+	"\x13prefers_default_ttl\x18\x0f \x01(\bH\aR\x11prefersDefaultTtl\x88\x01\x01B\v\n" +
 	"\tcausalityB\b\n" +
 	"\x06expiryB\f\n" +
 	"\n" +
@@ -3767,7 +3797,8 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\f_keeps_laterB\f\n" +
 	"\n" +
 	"_waiter_idB\x12\n" +
-	"\x10_inherits_expiry\"j\n" +
+	"\x10_inherits_expiryB\x16\n" +
+	"\x14_prefers_default_ttl\"j\n" +
 	"\x12WaitForLockRequest\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x12\x1b\n" +
 	"\twaiter_id\x18\x02 \x01(\tR\bwaiterId\x12\x14\n" +
@@ -3961,7 +3992,7 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\aOutcome\x12\x17\n" +
 	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fOUTCOME_APPLIED\x10\x01\x12\x14\n" +
-	"\x10OUTCOME_NOT_SEEN\x10\x02\"\x04\b\x03\x10\x03*\x0fOUTCOME_EXPIRED\"\xac\x03\n" +
+	"\x10OUTCOME_NOT_SEEN\x10\x02\"\x04\b\x03\x10\x03*\x0fOUTCOME_EXPIRED\"\xdf\x03\n" +
 	"\vScanRequest\x12*\n" +
 	"\x05range\x18\x01 \x01(\v2\x14.kindred.v1.KeyRangeR\x05range\x129\n" +
 	"\acontent\x18\x02 \x01(\x0e2\x1f.kindred.v1.ScanRequest.ContentR\acontent\x121\n" +
@@ -3969,22 +4000,27 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\fresume_token\x18\x04 \x01(\fR\vresumeToken\x12\x14\n" +
 	"\x05limit\x18\x05 \x01(\x04R\x05limit\x12\x18\n" +
 	"\areverse\x18\a \x01(\bR\areverse\x12*\n" +
-	"\x0econflicts_only\x18\b \x01(\bH\x00R\rconflictsOnly\x88\x01\x01\"q\n" +
+	"\x0econflicts_only\x18\b \x01(\bH\x00R\rconflictsOnly\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"row_tokens\x18\t \x01(\bH\x01R\trowTokens\x88\x01\x01\"q\n" +
 	"\aContent\x12\x17\n" +
 	"\x13CONTENT_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fCONTENT_KEYS\x10\x01\x12\x14\n" +
 	"\x10CONTENT_VERSIONS\x10\x02\x12\x11\n" +
 	"\rCONTENT_COUNT\x10\x03\x12\x12\n" +
 	"\x0eCONTENT_GROUPS\x10\x04B\x11\n" +
-	"\x0f_conflicts_only\"\xa4\x01\n" +
+	"\x0f_conflicts_onlyB\r\n" +
+	"\v_row_tokens\"\xa4\x01\n" +
 	"\fScanResponse\x12'\n" +
 	"\x04rows\x18\x01 \x03(\v2\x13.kindred.v1.ScanRowR\x04rows\x12!\n" +
 	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\x124\n" +
 	"\bprogress\x18\x03 \x01(\v2\x18.kindred.v1.ScanProgressR\bprogress\x12\x12\n" +
-	"\x04done\x18\x04 \x01(\bR\x04done\"]\n" +
+	"\x04done\x18\x04 \x01(\bR\x04done\"\x96\x01\n" +
 	"\aScanRow\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x12/\n" +
-	"\x06result\x18\x02 \x01(\v2\x17.kindred.v1.GetResponseR\x06result\"T\n" +
+	"\x06result\x18\x02 \x01(\v2\x17.kindred.v1.GetResponseR\x06result\x12&\n" +
+	"\fresume_token\x18\x03 \x01(\fH\x00R\vresumeToken\x88\x01\x01B\x0f\n" +
+	"\r_resume_token\"T\n" +
 	"\fScanProgress\x12\x1a\n" +
 	"\bfraction\x18\x01 \x01(\x01R\bfraction\x12\x12\n" +
 	"\x04rows\x18\x02 \x01(\x04R\x04rows\x12\x14\n" +
@@ -4281,6 +4317,7 @@ func file_kindred_v1_kv_proto_init() {
 		(*OperationResult_Transact)(nil),
 	}
 	file_kindred_v1_kv_proto_msgTypes[34].OneofWrappers = []any{}
+	file_kindred_v1_kv_proto_msgTypes[36].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

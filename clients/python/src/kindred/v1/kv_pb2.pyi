@@ -162,6 +162,7 @@ class PutRequest(_message.Message):
     KEEPS_LATER_FIELD_NUMBER: _builtins.int
     WAITER_ID_FIELD_NUMBER: _builtins.int
     INHERITS_EXPIRY_FIELD_NUMBER: _builtins.int
+    PREFERS_DEFAULT_TTL_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
     """A context from an earlier response for this key, at most 64 KiB. The write replaces exactly the versions that the
     context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
@@ -201,6 +202,11 @@ class PutRequest(_message.Message):
     has made a value expire since `context` was read, the new version is expired too. Default: false.
 
     Set this field in a read-modify-write, and set `expiry` to what you have read.
+    """
+    prefers_default_ttl: _builtins.bool
+    """Whether the bucket's default TTL, if it has one, overrides `expiry` and `inherits_expiry`. Together with those
+    fields, it lets a read-modify-write restart the default TTL without ever removing an expiration time.
+    Default: false.
     """
     @_builtins.property
     def key(self) -> _types_pb2.Key:
@@ -250,10 +256,11 @@ class PutRequest(_message.Message):
         keeps_later: _builtins.bool | None = ...,
         waiter_id: _builtins.str | None = ...,
         inherits_expiry: _builtins.bool | None = ...,
+        prefers_default_ttl: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_inherits_expiry", b"_inherits_expiry", "_keeps_later", b"_keeps_later", "_return_current", b"_return_current", "_waiter_id", b"_waiter_id", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "inherits_expiry", b"inherits_expiry", "keep_expiry", b"keep_expiry", "keeps_later", b"keeps_later", "key", b"key", "never", b"never", "options", b"options", "return_current", b"return_current", "ttl", b"ttl", "value", b"value", "waiter_id", b"waiter_id"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_inherits_expiry", b"_inherits_expiry", "_keeps_later", b"_keeps_later", "_prefers_default_ttl", b"_prefers_default_ttl", "_return_current", b"_return_current", "_waiter_id", b"_waiter_id", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "inherits_expiry", b"inherits_expiry", "keep_expiry", b"keep_expiry", "keeps_later", b"keeps_later", "key", b"key", "never", b"never", "options", b"options", "prefers_default_ttl", b"prefers_default_ttl", "return_current", b"return_current", "ttl", b"ttl", "value", b"value", "waiter_id", b"waiter_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_inherits_expiry", b"_inherits_expiry", "_keeps_later", b"_keeps_later", "_return_current", b"_return_current", "_waiter_id", b"_waiter_id", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "inherits_expiry", b"inherits_expiry", "keep_expiry", b"keep_expiry", "keeps_later", b"keeps_later", "key", b"key", "never", b"never", "options", b"options", "return_current", b"return_current", "ttl", b"ttl", "value", b"value", "waiter_id", b"waiter_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_inherits_expiry", b"_inherits_expiry", "_keeps_later", b"_keeps_later", "_prefers_default_ttl", b"_prefers_default_ttl", "_return_current", b"_return_current", "_waiter_id", b"_waiter_id", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "inherits_expiry", b"inherits_expiry", "keep_expiry", b"keep_expiry", "keeps_later", b"keeps_later", "key", b"key", "never", b"never", "options", b"options", "prefers_default_ttl", b"prefers_default_ttl", "return_current", b"return_current", "ttl", b"ttl", "value", b"value", "waiter_id", b"waiter_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__condition: _TypeAlias = _typing.Literal["condition"]  # noqa: Y015
     _WhichOneofArgType__condition: _TypeAlias = _typing.Literal["_condition", b"_condition"]  # noqa: Y015
@@ -261,6 +268,8 @@ class PutRequest(_message.Message):
     _WhichOneofArgType__inherits_expiry: _TypeAlias = _typing.Literal["_inherits_expiry", b"_inherits_expiry"]  # noqa: Y015
     _WhichOneofReturnType__keeps_later: _TypeAlias = _typing.Literal["keeps_later"]  # noqa: Y015
     _WhichOneofArgType__keeps_later: _TypeAlias = _typing.Literal["_keeps_later", b"_keeps_later"]  # noqa: Y015
+    _WhichOneofReturnType__prefers_default_ttl: _TypeAlias = _typing.Literal["prefers_default_ttl"]  # noqa: Y015
+    _WhichOneofArgType__prefers_default_ttl: _TypeAlias = _typing.Literal["_prefers_default_ttl", b"_prefers_default_ttl"]  # noqa: Y015
     _WhichOneofReturnType__return_current: _TypeAlias = _typing.Literal["return_current"]  # noqa: Y015
     _WhichOneofArgType__return_current: _TypeAlias = _typing.Literal["_return_current", b"_return_current"]  # noqa: Y015
     _WhichOneofReturnType__waiter_id: _TypeAlias = _typing.Literal["waiter_id"]  # noqa: Y015
@@ -275,6 +284,8 @@ class PutRequest(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__inherits_expiry) -> _WhichOneofReturnType__inherits_expiry | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__keeps_later) -> _WhichOneofReturnType__keeps_later | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__prefers_default_ttl) -> _WhichOneofReturnType__prefers_default_ttl | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__return_current) -> _WhichOneofReturnType__return_current | None: ...
     @_typing.overload
@@ -1786,6 +1797,7 @@ class ScanRequest(_message.Message):
     LIMIT_FIELD_NUMBER: _builtins.int
     REVERSE_FIELD_NUMBER: _builtins.int
     CONFLICTS_ONLY_FIELD_NUMBER: _builtins.int
+    ROW_TOKENS_FIELD_NUMBER: _builtins.int
     content: Global___ScanRequest.Content.ValueType
     """What to return for each key. Default: `CONTENT_KEYS`."""
     resume_token: _builtins.bytes
@@ -1804,6 +1816,8 @@ class ScanRequest(_message.Message):
     responses that have a resume token but no rows. A row with versions lists all siblings, even if
     `options.on_conflict` is `PICK_LATEST`. `CONTENT_GROUPS` is not allowed. Default: false.
     """
+    row_tokens: _builtins.bool
+    """Whether to set `ScanRow.resume_token`, so that you can stop after any row. Default: false."""
     @_builtins.property
     def range(self) -> _types_pb2.KeyRange:
         """The keys to scan. Required."""
@@ -1824,14 +1838,20 @@ class ScanRequest(_message.Message):
         limit: _builtins.int = ...,
         reverse: _builtins.bool = ...,
         conflicts_only: _builtins.bool | None = ...,
+        row_tokens: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_conflicts_only", b"_conflicts_only", "conflicts_only", b"conflicts_only", "options", b"options", "range", b"range"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_conflicts_only", b"_conflicts_only", "_row_tokens", b"_row_tokens", "conflicts_only", b"conflicts_only", "options", b"options", "range", b"range", "row_tokens", b"row_tokens"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_conflicts_only", b"_conflicts_only", "conflicts_only", b"conflicts_only", "content", b"content", "limit", b"limit", "options", b"options", "range", b"range", "resume_token", b"resume_token", "reverse", b"reverse"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_conflicts_only", b"_conflicts_only", "_row_tokens", b"_row_tokens", "conflicts_only", b"conflicts_only", "content", b"content", "limit", b"limit", "options", b"options", "range", b"range", "resume_token", b"resume_token", "reverse", b"reverse", "row_tokens", b"row_tokens"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__conflicts_only: _TypeAlias = _typing.Literal["conflicts_only"]  # noqa: Y015
     _WhichOneofArgType__conflicts_only: _TypeAlias = _typing.Literal["_conflicts_only", b"_conflicts_only"]  # noqa: Y015
+    _WhichOneofReturnType__row_tokens: _TypeAlias = _typing.Literal["row_tokens"]  # noqa: Y015
+    _WhichOneofArgType__row_tokens: _TypeAlias = _typing.Literal["_row_tokens", b"_row_tokens"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__conflicts_only) -> _WhichOneofReturnType__conflicts_only | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__row_tokens) -> _WhichOneofReturnType__row_tokens | None: ...
 
 Global___ScanRequest: _TypeAlias = ScanRequest  # noqa: Y015
 
@@ -1888,6 +1908,9 @@ class ScanRow(_message.Message):
 
     KEY_FIELD_NUMBER: _builtins.int
     RESULT_FIELD_NUMBER: _builtins.int
+    RESUME_TOKEN_FIELD_NUMBER: _builtins.int
+    resume_token: _builtins.bytes
+    """A token for resuming the scan after this row. It is set only with `ScanRequest.row_tokens`."""
     @_builtins.property
     def key(self) -> _types_pb2.Key:
         """The key."""
@@ -1901,12 +1924,15 @@ class ScanRow(_message.Message):
         *,
         key: _types_pb2.Key | None = ...,
         result: Global___GetResponse | None = ...,
+        resume_token: _builtins.bytes | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "result", b"result"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_resume_token", b"_resume_token", "key", b"key", "result", b"result", "resume_token", b"resume_token"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "result", b"result"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_resume_token", b"_resume_token", "key", b"key", "result", b"result", "resume_token", b"resume_token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__resume_token: _TypeAlias = _typing.Literal["resume_token"]  # noqa: Y015
+    _WhichOneofArgType__resume_token: _TypeAlias = _typing.Literal["_resume_token", b"_resume_token"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__resume_token) -> _WhichOneofReturnType__resume_token | None: ...
 
 Global___ScanRow: _TypeAlias = ScanRow  # noqa: Y015
 

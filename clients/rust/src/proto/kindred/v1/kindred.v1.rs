@@ -1856,6 +1856,11 @@ pub struct PutRequest {
     /// Set this field in a read-modify-write, and set `expiry` to what you have read.
     #[prost(bool, optional, tag="14")]
     pub inherits_expiry: ::core::option::Option<bool>,
+    /// Whether the bucket's default TTL, if it has one, overrides `expiry` and `inherits_expiry`. Together with those
+    /// fields, it lets a read-modify-write restart the default TTL without ever removing an expiration time.
+    /// Default: false.
+    #[prost(bool, optional, tag="15")]
+    pub prefers_default_ttl: ::core::option::Option<bool>,
     /// Which versions the write replaces. Default: a blind write in the bucket's default mode.
     #[prost(oneof="put_request::Causality", tags="3, 4")]
     pub causality: ::core::option::Option<put_request::Causality>,
@@ -2655,6 +2660,9 @@ pub struct ScanRequest {
     /// `options.on_conflict` is `PICK_LATEST`. `CONTENT_GROUPS` is not allowed. Default: false.
     #[prost(bool, optional, tag="8")]
     pub conflicts_only: ::core::option::Option<bool>,
+    /// Whether to set `ScanRow.resume_token`, so that you can stop after any row. Default: false.
+    #[prost(bool, optional, tag="9")]
+    pub row_tokens: ::core::option::Option<bool>,
 }
 /// Nested message and enum types in `ScanRequest`.
 pub mod scan_request {
@@ -2731,6 +2739,9 @@ pub struct ScanRow {
     /// The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`.
     #[prost(message, optional, tag="2")]
     pub result: ::core::option::Option<GetResponse>,
+    /// A token for resuming the scan after this row. It is set only with `ScanRequest.row_tokens`.
+    #[prost(bytes="bytes", optional, tag="3")]
+    pub resume_token: ::core::option::Option<::prost::bytes::Bytes>,
 }
 /// The progress of a scan.
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]

@@ -226,7 +226,15 @@ export interface PutRequest {
    *
    * Set this field in a read-modify-write, and set `expiry` to what you have read.
    */
-  inheritsExpiry?: boolean | undefined;
+  inheritsExpiry?:
+    | boolean
+    | undefined;
+  /**
+   * Whether the bucket's default TTL, if it has one, overrides `expiry` and `inherits_expiry`. Together with those
+   * fields, it lets a read-modify-write restart the default TTL without ever removing an expiration time.
+   * Default: false.
+   */
+  prefersDefaultTtl?: boolean | undefined;
 }
 
 /** A request to wait in the queue of a lock. */
@@ -1003,7 +1011,11 @@ export interface ScanRequest {
    * responses that have a resume token but no rows. A row with versions lists all siblings, even if
    * `options.on_conflict` is `PICK_LATEST`. `CONTENT_GROUPS` is not allowed. Default: false.
    */
-  conflictsOnly?: boolean | undefined;
+  conflictsOnly?:
+    | boolean
+    | undefined;
+  /** Whether to set `ScanRow.resume_token`, so that you can stop after any row. Default: false. */
+  rowTokens?: boolean | undefined;
 }
 
 /** What a scan returns for each key. */
@@ -1109,7 +1121,11 @@ export interface ScanRow {
     | Key
     | undefined;
   /** The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`. */
-  result: GetResponse | undefined;
+  result:
+    | GetResponse
+    | undefined;
+  /** A token for resuming the scan after this row. It is set only with `ScanRequest.row_tokens`. */
+  resumeToken?: Uint8Array | undefined;
 }
 
 /** The progress of a scan. */
@@ -1359,6 +1375,7 @@ function createBasePutRequest(): PutRequest {
     keepsLater: undefined,
     waiterId: undefined,
     inheritsExpiry: undefined,
+    prefersDefaultTtl: undefined,
   };
 }
 
@@ -1409,6 +1426,9 @@ export const PutRequest: MessageFns<PutRequest> = {
     }
     if (message.inheritsExpiry !== undefined) {
       writer.uint32(112).bool(message.inheritsExpiry);
+    }
+    if (message.prefersDefaultTtl !== undefined) {
+      writer.uint32(120).bool(message.prefersDefaultTtl);
     }
     return writer;
   },
@@ -1538,6 +1558,14 @@ export const PutRequest: MessageFns<PutRequest> = {
             message.inheritsExpiry = reader.bool();
             continue;
           }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.prefersDefaultTtl = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1594,6 +1622,11 @@ export const PutRequest: MessageFns<PutRequest> = {
         : isSet(object.inherits_expiry)
         ? globalThis.Boolean(object.inherits_expiry)
         : undefined,
+      prefersDefaultTtl: isSet(object.prefersDefaultTtl)
+        ? globalThis.Boolean(object.prefersDefaultTtl)
+        : isSet(object.prefers_default_ttl)
+        ? globalThis.Boolean(object.prefers_default_ttl)
+        : undefined,
     };
   },
 
@@ -1636,6 +1669,9 @@ export const PutRequest: MessageFns<PutRequest> = {
     }
     if (message.inheritsExpiry !== undefined) {
       obj.inheritsExpiry = message.inheritsExpiry;
+    }
+    if (message.prefersDefaultTtl !== undefined) {
+      obj.prefersDefaultTtl = message.prefersDefaultTtl;
     }
     return obj;
   },
@@ -1697,6 +1733,7 @@ export const PutRequest: MessageFns<PutRequest> = {
     message.keepsLater = object.keepsLater ?? undefined;
     message.waiterId = object.waiterId ?? undefined;
     message.inheritsExpiry = object.inheritsExpiry ?? undefined;
+    message.prefersDefaultTtl = object.prefersDefaultTtl ?? undefined;
     return message;
   },
 };
@@ -5710,6 +5747,7 @@ function createBaseScanRequest(): ScanRequest {
     limit: 0,
     reverse: false,
     conflictsOnly: undefined,
+    rowTokens: undefined,
   };
 }
 
@@ -5735,6 +5773,9 @@ export const ScanRequest: MessageFns<ScanRequest> = {
     }
     if (message.conflictsOnly !== undefined) {
       writer.uint32(64).bool(message.conflictsOnly);
+    }
+    if (message.rowTokens !== undefined) {
+      writer.uint32(72).bool(message.rowTokens);
     }
     return writer;
   },
@@ -5808,6 +5849,14 @@ export const ScanRequest: MessageFns<ScanRequest> = {
             message.conflictsOnly = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.rowTokens = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5837,6 +5886,11 @@ export const ScanRequest: MessageFns<ScanRequest> = {
         : isSet(object.conflicts_only)
         ? globalThis.Boolean(object.conflicts_only)
         : undefined,
+      rowTokens: isSet(object.rowTokens)
+        ? globalThis.Boolean(object.rowTokens)
+        : isSet(object.row_tokens)
+        ? globalThis.Boolean(object.row_tokens)
+        : undefined,
     };
   },
 
@@ -5863,6 +5917,9 @@ export const ScanRequest: MessageFns<ScanRequest> = {
     if (message.conflictsOnly !== undefined) {
       obj.conflictsOnly = message.conflictsOnly;
     }
+    if (message.rowTokens !== undefined) {
+      obj.rowTokens = message.rowTokens;
+    }
     return obj;
   },
 
@@ -5882,6 +5939,7 @@ export const ScanRequest: MessageFns<ScanRequest> = {
     message.limit = object.limit ?? 0;
     message.reverse = object.reverse ?? false;
     message.conflictsOnly = object.conflictsOnly ?? undefined;
+    message.rowTokens = object.rowTokens ?? undefined;
     return message;
   },
 };
@@ -6010,7 +6068,7 @@ export const ScanResponse: MessageFns<ScanResponse> = {
 };
 
 function createBaseScanRow(): ScanRow {
-  return { key: undefined, result: undefined };
+  return { key: undefined, result: undefined, resumeToken: undefined };
 }
 
 export const ScanRow: MessageFns<ScanRow> = {
@@ -6020,6 +6078,9 @@ export const ScanRow: MessageFns<ScanRow> = {
     }
     if (message.result !== undefined) {
       GetResponse.encode(message.result, writer.uint32(18).fork()).join();
+    }
+    if (message.resumeToken !== undefined) {
+      writer.uint32(26).bytes(message.resumeToken);
     }
     return writer;
   },
@@ -6053,6 +6114,14 @@ export const ScanRow: MessageFns<ScanRow> = {
             message.result = GetResponse.decode(reader, reader.uint32());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.resumeToken = reader.bytes();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6069,6 +6138,11 @@ export const ScanRow: MessageFns<ScanRow> = {
     return {
       key: isSet(object.key) ? Key.fromJSON(object.key) : undefined,
       result: isSet(object.result) ? GetResponse.fromJSON(object.result) : undefined,
+      resumeToken: isSet(object.resumeToken)
+        ? bytesFromBase64(object.resumeToken)
+        : isSet(object.resume_token)
+        ? bytesFromBase64(object.resume_token)
+        : undefined,
     };
   },
 
@@ -6079,6 +6153,9 @@ export const ScanRow: MessageFns<ScanRow> = {
     }
     if (message.result !== undefined) {
       obj.result = GetResponse.toJSON(message.result);
+    }
+    if (message.resumeToken !== undefined) {
+      obj.resumeToken = base64FromBytes(message.resumeToken);
     }
     return obj;
   },
@@ -6092,6 +6169,7 @@ export const ScanRow: MessageFns<ScanRow> = {
     message.result = (object.result !== undefined && object.result !== null)
       ? GetResponse.fromPartial(object.result)
       : undefined;
+    message.resumeToken = object.resumeToken ?? undefined;
     return message;
   },
 };
