@@ -9,6 +9,7 @@ import {
   type Clients,
   clientsOf,
   failureOf,
+  testBucket,
 } from '../../test/support/grpc/client-port.ts';
 import { portForTest } from '../../test/support/grpc/connected-port.ts';
 import { getRequest, rawCall } from '../../test/support/grpc/raw-call.ts';
@@ -141,6 +142,27 @@ test('a malformed second message on a stream does not report the first as not ap
   // If the first message is malformed, nothing was applied.
   expect((await rawCall(port.address, path, malformed)).grpcStatus).toBe('3');
 });
+
+test.each(['default', 'exact'])(
+  'bucket %s rejects every retried write that has no request ID',
+  async (bucket) => {
+    await start({ buckets: [{ ...testBucket, name: 'exact', conflictPolicy: 'linearizable' }] });
+    const { keyValue } = clients;
+    const request = { key: { ...key, bucket }, value };
+    const changes = [{ change: { $case: 'count', value: '1' } } as const];
+    const expiry = { $case: 'never', value: true } as const;
+    for (const method of ['put', 'delete', 'touch', 'update'] as const) {
+      const failure = await failureOf((options) =>
+        keyValue[method]({ ...request, changes, expiry }, { ...options, metadata: repeated }),
+      );
+      expect(failure, method).toMatchObject({
+        code: 10,
+        detail: { reason: 25, writeOutcome: 2, safeToRetry: false },
+      });
+    }
+    expect(port.coordination.writes).toBe(0);
+  },
+);
 
 // ---- retry pushback ----
 
