@@ -1,17 +1,20 @@
 import { expect, test } from 'vitest';
 import { holdingOwners, leadingNode, putOperation } from '../../test/support/services/leading-node.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
+import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import type { ChangedValue } from './core/key-request.ts';
 
 /** Runs collection on a key written in the current ballot, once that ballot is older than the grace period. Returns why the term ended. */
 async function endsAfterLook(changed: ChangedValue): Promise<readonly string[]> {
-  const { keyCoordinator, keyCollection, config, time, ends } = await leadingNode({
+  const { acceptor, keyCoordinator, keyCollection, config, time, ends } = await leadingNode({
     others: holdingOwners(),
   });
   const { request, recordKey, bucket } = putOperation;
   await keyCoordinator.execute({ ...putOperation, request: { ...request, change: () => changed } });
+  const key = keyCoordinator.keyOf(recordKey, stableOwnerClass(3));
+  const held = acceptor.own(key) as LinearizableRecord;
   time.advance(2 * config.tombstones.graceMs);
-  await keyCollection.collect({ ...keyCoordinator.keyOf(recordKey, stableOwnerClass(3)), bucket }, true);
+  await keyCollection.collect({ ...key, bucket }, held, true);
   return ends;
 }
 

@@ -38,29 +38,31 @@ export class KeyCollection {
   }
 
   /**
-   * Tries to garbage-collect a key. `isForgettable` is true if all acceptors have held the key's tombstone long enough for it to be
-   * removed. Rejects with EngineError.
+   * Tries to garbage-collect a key. `held` is this node's record. `isForgettable` is true if all acceptors have held the key's tombstone
+   * long enough for it to be removed. Rejects with EngineError.
    */
   async collect(
     { recordKey, partition, bucket }: Omit<AskedKey, 'ownerClass'> & { readonly bucket: Bucket },
+    held: LinearizableRecord,
     isForgettable: boolean,
   ): Promise<void> {
+    const isDeletion = held.value === undefined && held.intent === undefined;
+    if (isDeletion && !isForgettable) return;
     const { env, self, owners, leaders, layout, blocked } = this.#deps;
     const ownerClass = stableClassOf(bucket);
     const key = { recordKey, partition, ownerClass };
     const place = leaders.of(key);
     if (place.present === undefined && owners.replicasOf(key)[0] !== self) return;
-    const lead = await place.ready(0);
+    const current = await place.ready(0);
+    // Start a new ballot only to collect a tombstone, not for a live value with a TTL. The partition's other keys wait for it in `ready`.
+    const needsBallot = isDeletion && current instanceof Leadership && !isCollectable(held, current);
+    if (needsBallot && place.ageMs <= this.#roundMsMin) return;
+    if (needsBallot) (await place.pause())?.resume('renewed');
+    const lead = needsBallot ? await place.ready(0) : current;
     if (!(lead instanceof Leadership)) return;
-    let isOfThisRound = false;
-    const mayCollect = (deletion: LinearizableRecord): boolean => {
-      // During a membership change, nodes other than the replicas may hold the key.
-      if (!isForgettable || layout.step !== undefined) return false;
-      const isLater = isCollectable(deletion, lead);
-      // Start a new ballot only to collect a tombstone, not for a live value with a TTL.
-      isOfThisRound = !isLater && deletion.value === undefined && deletion.intent === undefined;
-      return isLater;
-    };
+    // During a membership change, nodes other than the replicas may hold the key.
+    const mayCollect = (deletion: LinearizableRecord): boolean =>
+      isForgettable && layout.step === undefined && isCollectable(deletion, lead);
     function* collectKey(
       ledKey: LedKey,
       led: Leadership,
@@ -81,6 +83,5 @@ export class KeyCollection {
       // If the key's lease is unavailable, the next pass tries again.
       if (!(error instanceof OperationError)) throw error;
     }
-    if (isOfThisRound && place.ageMs > this.#roundMsMin) (await place.pause())?.resume('renewed');
   }
 }

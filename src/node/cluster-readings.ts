@@ -111,14 +111,14 @@ export async function hintAgesMs({
 /** The number of index entries to examine when looking for the oldest hint. */
 const placesMax = 16;
 
-function readTombstones(metrics: ClusterMetrics, { collection }: NodeParts): void {
+function readTombstones(metrics: ClusterMetrics, { collection, tombstones }: NodeParts): void {
   const { counters } = collection;
   metrics.tombstones.readWith(() => ({
     indexed: counters.indexed,
     collectable: counters.collectable,
     overdue: counters.overdue,
   }));
-  metrics.tombstonesCollected.readWith(() => counters.collected);
+  metrics.tombstonesCollected.readWith(() => tombstones.counters.collected);
   metrics.tombstoneOldestSeconds.readWith(() => counters.oldestMs / 1000);
 }
 

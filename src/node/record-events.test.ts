@@ -16,6 +16,7 @@ function notifiedBy(act: (events: RecordEvents) => void): string {
   const events = new RecordEvents(
     {
       tombstones: tracker('tombstones'),
+      exchanges: tracker('exchanges'),
       lostRecords: { replaced: note('lostRecords') },
       trees: { ...tracker('trees'), foundCorrupt: note('rebuild'), isWalked: () => false },
       lateWrites: tracker('lateWrites'),
@@ -62,10 +63,14 @@ test('evicts a corrupt record, rebuilds its tree and resets the compaction histo
   expect(notifiedBy((events) => events.foundCorrupt(recordKey))).toBe('recordCache rebuild closing');
 });
 
-test('reports a new cluster map to every part that depends on placement', () => {
-  const map = {} as ClusterMap;
-  expect(notifiedBy((events) => events.layoutChanged(map, map))).toBe(
-    'tombstones trees lateWrites closing storedBytes',
+test('reports a new cluster map, and resets the compaction history only if placement has changed', () => {
+  const mapOf = (id: string, ...buckets: readonly string[]): ClusterMap =>
+    ({ present: { members: [{ id }], buckets: buckets.map((name) => ({ name })) } }) as unknown as ClusterMap;
+  expect(notifiedBy((events) => events.layoutChanged(mapOf('b'), mapOf('a')))).toBe(
+    'exchanges trees lateWrites closing storedBytes',
+  );
+  expect(notifiedBy((events) => events.layoutChanged(mapOf('a', 'carts'), mapOf('a')))).toBe(
+    'exchanges trees lateWrites storedBytes',
   );
 });
 

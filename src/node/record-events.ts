@@ -2,7 +2,9 @@
 
 import type { ClusterMap } from '../core/cluster-map/cluster-map.ts';
 import type { PartitionId } from '../core/identity.ts';
+import { hasSameOwners } from '../core/layout/same-owners.ts';
 import type { LateWrites } from '../reconfiguration/rebalance/late-writes.ts';
+import type { ExchangeLog } from '../repair/anti-entropy/exchange-log.ts';
 import type { ReplicaTrees } from '../repair/anti-entropy/replica-trees.ts';
 import type { EpochClosing } from '../repair/epoch-closing.ts';
 import type { ExpiredValues } from '../repair/expiry/expired-values.ts';
@@ -15,7 +17,8 @@ import type { SpaceReclaimer } from '../storage/space-reclaimer.ts';
 
 /** The parts whose state is derived from the stored records. */
 export interface RecordTrackers {
-  readonly tombstones: Pick<TombstonePolicy, 'changed' | 'layoutChanged'>;
+  readonly tombstones: Pick<TombstonePolicy, 'changed'>;
+  readonly exchanges: Pick<ExchangeLog, 'layoutChanged'>;
   readonly lostRecords: { replaced(place: RecordPlace): void };
   readonly trees: Pick<ReplicaTrees, 'changed' | 'layoutChanged' | 'foundCorrupt' | 'isWalked'>;
   readonly lateWrites: Pick<LateWrites, 'changed' | 'layoutChanged'>;
@@ -86,11 +89,11 @@ export class RecordEvents implements RecordChanges {
 
   /** Call this synchronously with each change of the cluster map. */
   layoutChanged(map: ClusterMap, before: ClusterMap): void {
-    const { tombstones, trees, lateWrites, closing, storedBytes } = this.#trackers;
-    tombstones.layoutChanged(map, before);
+    const { exchanges, trees, lateWrites, closing, storedBytes } = this.#trackers;
+    exchanges.layoutChanged();
     trees.layoutChanged();
     lateWrites.layoutChanged(map, before);
-    closing.resetHistory();
+    if (!hasSameOwners(map, before)) closing.resetHistory();
     storedBytes.layoutChanged();
   }
 }

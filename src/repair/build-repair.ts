@@ -89,14 +89,22 @@ export async function buildTracking(
   const { config, log, layout, store, replica } = node;
   const { graceMs } = config.tombstones;
   const { identity, tombstones: index } = store;
-  const closing = new EpochClosing(
-    { layout, identity, hints: store.hints },
-    closingOptions ?? { graceMs, longClock },
-  );
   const runningMs = (): number => identity.running.now();
   const deps = { ...node, identity, index, runningMs, onError: logFailure(log, 'tombstone tracking') };
   const exchanges = await openExchangeLog({ ...deps, store: store.comparisons }, graceMs);
   identity.running.atLeast(exchanges.latestMs);
+  const closing = new EpochClosing(
+    {
+      layout,
+      identity,
+      hints: store.hints,
+      saved: store.comparisons,
+      flush: () => store.flush(),
+      // Log at debug level, because shutdown can also cause these errors and the store reports its own failures.
+      onError: (error) => log.debug({ error }, 'failed to save the progress of vector clock compaction'),
+    },
+    closingOptions ?? { graceMs, longClock },
+  );
   const clusterMicros = (): number => node.clusterTime.nowMicros();
   const strandedWrites = new StrandedWrites({ ...node, peers }, graceMs);
   const tombstones = new TombstonePolicy({ ...deps, exchanges, strandedWrites, clusterMicros }, graceMs);

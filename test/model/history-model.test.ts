@@ -17,7 +17,7 @@ const foundIn: Readonly<Record<string, number>> = {
   'epochs-noted-after-the-wait': 119,
   'living-store-lost': 3,
   'newest-epoch-closed': 3,
-  'entries-dropped': 52,
+  'entries-dropped': 240,
 };
 const bugRuns = 20_000;
 

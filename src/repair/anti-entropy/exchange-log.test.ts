@@ -5,8 +5,10 @@ import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { nextReplicaId, nodeId } from '../../core/identity.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import { systemEnv } from '../../env/system-env.ts';
+import { digest64 } from '../../env/xxhash.ts';
 import { GroupCommit } from '../../storage/engines/group-commit.ts';
 import { ExchangeStore } from '../../storage/stores/exchange-store.ts';
+import { sealValue } from '../../storage/value-envelope.ts';
 import { type ExchangeLog, openExchangeLog } from './exchange-log.ts';
 
 const graceMs = 1_600;
@@ -15,10 +17,13 @@ const [two, three] = [stableOwnerClass(2), stableOwnerClass(3)];
 const process = { replicaId: 7, generation: 1, openedAtMark: 50 };
 const handshake = { ...process, formerReplicaId: 0, formerMark: 0 };
 
+function arrangement(member: string, ...buckets: readonly string[]) {
+  return { members: [{ id: member }], buckets: buckets.map((name) => ({ name, replication: 3 })) };
+}
+
 interface Opened {
   readonly log: ExchangeLog;
-  /** Its digest identifies the map under which the exchanges ran. */
-  readonly map: { origin: string };
+  readonly map: { present: ReturnType<typeof arrangement> };
   readonly time: { ms: number; mark: number };
   readonly engine: ControlledEngine;
   readonly commit: GroupCommit;
@@ -28,9 +33,9 @@ async function open(
   engine = new ControlledEngine(),
   ms = 1_000,
   others = [b, c],
-  origin = 'first',
+  present = arrangement('first'),
 ): Promise<Opened> {
-  const map = { number: 1, origin };
+  const map = { number: 1, origin: 'origin', present };
   const time = { ms, mark: 900 };
   const commit = new GroupCommit({ engine, env: systemEnv() });
   const log = await openExchangeLog(
@@ -124,7 +129,7 @@ test('recognizes a store by its next ID after it has used up its epochs', async 
   expect(next.map((id) => log.isElsewhere(id, [b]))).toEqual([false, true, true, false]);
 });
 
-test('a new cluster map discards all exchanges, even across a restart, but keeps fences and known stores', async () => {
+test('a change of placement discards all exchanges, even across a restart, but keeps fences and known stores', async () => {
   const others = [b, c];
   const opened = await open(new ControlledEngine(), 1_000, others);
   const { log, engine, time, commit } = opened;
@@ -134,8 +139,8 @@ test('a new cluster map discards all exchanges, even across a restart, but keeps
   await mature(opened);
   time.ms = 4_000;
   log.told(b, three, { startedAtMs: 3_900, process, peerMark: 200 });
-  opened.map.origin = 'second';
-  log.ownersChanged();
+  opened.map.present = arrangement('second');
+  log.layoutChanged();
   const nothing = {
     confirmedBeforeMs: undefined,
     collectableBeforeMs: undefined,
@@ -152,13 +157,14 @@ test('a new cluster map discards all exchanges, even across a restart, but keeps
   // Exchanges under the new map survive a restart.
   log.told(b, three, { startedAtMs: 7_900, process, peerMark: 300 });
   await commit.flush();
-  const next = await open(engine, 9_000, [b, c], 'second');
+  const next = await open(engine, 9_000, [b, c], arrangement('second'));
   expect(next.log.of(three, [b]).confirmedBeforeMs).toBe(7_900);
   expect(next.log.checkHandshake(b, setBack)).toContain('older than deletions');
 
   // A node that has left doesn't block collection.
   others.pop();
-  log.ownersChanged();
+  opened.map.present = arrangement('third');
+  log.layoutChanged();
   expect([log.mayBeElsewhere(8, [b]), log.isElsewhere(8, [b])]).toEqual([false, false]);
 });
 
@@ -172,9 +178,54 @@ test('does not rely on an exchange that matures during a map change', async () =
   time.ms = 2_610;
   engine.hold();
   const advanced = log.advance();
-  log.ownersChanged();
+  opened.map.present = arrangement('third');
+  log.layoutChanged();
   engine.release();
   await advanced;
   expect(log.of(three, [b]).collectableBeforeMs).toBeUndefined();
   expect(log.counters.reliedOn).toBe(0);
 });
+
+test.for(['while the node runs', 'just before a crash'])(
+  'a bucket created %s keeps the exchanges',
+  async (when) => {
+    const opened = await open(new ControlledEngine(), 1_000, [b], arrangement('first', 'old'));
+    await mature(opened);
+    const present = arrangement('first', 'old', 'new');
+    opened.time.ms = 4_000;
+    opened.map.present = present;
+    if (when === 'while the node runs') opened.log.layoutChanged();
+    await opened.commit.flush();
+    for (const ms of [4_000, 9_000]) {
+      const { log } = await open(opened.engine, ms, [b], present);
+      expect(log.of(three, [b]).collectableBeforeMs).toBe(1_000);
+      expect([[...log.bucketsSinceMs], log.ownersSinceMs]).toEqual([[['new', 4_000]], 0]);
+    }
+  },
+);
+
+test.for([
+  ['a change of placement just before a crash', 'second', undefined, undefined],
+  ['the digest of the same map', 'first', 'origin', 1_000],
+  ['the digest of another map', 'first', 'other', undefined],
+] as const)(
+  'starts after %s, without the compaction history',
+  async ([, member, digested, collectableBeforeMs]) => {
+    const opened = await open();
+    const { engine, commit } = opened;
+    await mature(opened);
+    const store = new ExchangeStore({ engine, crc32, commit });
+    await store.putHistory('the history');
+    const key = Uint8Array.of(7, 4);
+    if (digested !== undefined)
+      await commit.write(
+        { kind: 'put', key, value: sealValue(crc32, key, digest64(Buffer.from(digested))) },
+        { sync: true },
+      );
+    const { log } = await open(engine, 4_000, [b, c], arrangement(member));
+    expect([log.of(three, [b]).collectableBeforeMs, store.history()]).toEqual([
+      collectableBeforeMs,
+      undefined,
+    ]);
+  },
+);

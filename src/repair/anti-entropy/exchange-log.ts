@@ -12,15 +12,18 @@
  */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
+import { equalBytes } from '../../core/bytes.ts';
 import { type ClusterMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
 import { type NodeId, storeOf } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
+import { ownersOf } from '../../core/layout/same-owners.ts';
 import type { HandshakeStore } from '../../core/store-process.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import type { KnownMark } from '../../membership/liveness/heartbeats.ts';
 import type { EndedExchange, Fence, PeerExchanges } from '../../storage/core/stored-exchanges.ts';
 import type { ExchangeStore, StoredExchangeLog } from '../../storage/stores/exchange-store.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
+import { type Coverage, coverageAfter, firstCoverage } from '../core/coverage.ts';
 import {
   collectableBefore,
   matureExchange,
@@ -77,16 +80,19 @@ export interface ReplicasCompared extends Omit<TombstoneTimes, 'arrivedAtMs'> {
 
 /** Rejects with EngineError. */
 export async function openExchangeLog(deps: ExchangeLogDependencies, graceMs: number): Promise<ExchangeLog> {
-  // Discard exchanges that ran under a different cluster map, because they don't cover recreated buckets or new replicas.
-  await deps.store.keepUnder(rulesOf(deps.layout.map));
-  return new ExchangeLog(deps, graceMs, await deps.store.read());
+  const { store, layout } = deps;
+  const stored = store.coverage();
+  const isKnown = typeof stored === 'string';
+  const coverage = isKnown ? (JSON.parse(stored) as Coverage) : firstCoverage(ownersOf(layout.map));
+  const log = new ExchangeLog(deps, graceMs, await store.read(), coverage);
+  // A release that stores only a digest doesn't keep the progress of vector clock compaction up to date.
+  if (!isKnown) await store.putHistory(undefined);
+  await log.followMap(isKnown || (stored !== undefined && equalBytes(stored, digestOf(layout.map))));
+  return log;
 }
 
-/**
- * Returns a digest that identifies the map for which the exchanges are valid. The digest is stored on disk,
- * so the digest of the initial map must never change.
- */
-function rulesOf(map: ClusterMap): Uint8Array {
+/** The format is on disk, and must not change. */
+function digestOf(map: ClusterMap): Uint8Array {
   return digest64(new TextEncoder().encode(map.number === 1 ? map.origin : encodeMap(map)));
 }
 
@@ -108,10 +114,13 @@ export class ExchangeLog {
   readonly #peers = new Map<OwnerClass, Map<NodeId, Peer>>();
   /** The number of times that replica placement has changed. */
   #layouts = 0;
+  #coverage: Coverage;
+  #bucketsSinceMs: ReadonlyMap<string, number> = new Map();
   #advancing: Promise<void> | undefined;
 
   /** Use `openExchangeLog`. */
-  constructor(deps: ExchangeLogDependencies, graceMs: number, stored: StoredExchangeLog) {
+  constructor(deps: ExchangeLogDependencies, graceMs: number, stored: StoredExchangeLog, coverage: Coverage) {
+    this.#coverage = coverage;
     this.#deps = deps;
     this.#graceMs = graceMs;
     this.#fences = new Map(stored.fences);
@@ -156,15 +165,43 @@ export class ExchangeLog {
     this.#keep(peer, withEnded(peer.kept, ended, this.#graceMs));
   }
 
-  /** Discards all exchanges after keys have moved to other replicas. Keeps the fences and the known stores of current members. */
-  ownersChanged(): void {
+  /** See `Coverage`. */
+  get ownersSinceMs(): number {
+    return this.#coverage.ownersSinceMs;
+  }
+
+  /** See `Coverage`. */
+  get bucketsSinceMs(): ReadonlyMap<string, number> {
+    return this.#bucketsSinceMs;
+  }
+
+  /** Must be called for each new cluster map before the node serves any request under it. */
+  layoutChanged(): void {
+    this.followMap(true).catch(this.#deps.onError);
+  }
+
+  /** Takes effect at once, and resolves when the result is durable. Rejects with EngineError. */
+  followMap(areExchangesValid: boolean): Promise<void> {
+    const { store, layout, runningMs } = this.#deps;
+    // After a crash, the running time may be behind the log.
+    const nowMs = Math.max(runningMs(), this.latestMs);
+    const { coverage, keepsExchanges } = coverageAfter(this.#coverage, ownersOf(layout.map), nowMs);
+    this.#coverage = coverage;
+    this.#bucketsSinceMs = new Map(coverage.bucketsSinceMs);
+    if (!keepsExchanges || !areExchangesValid) this.#ownersChanged();
+    return store.putCoverage(JSON.stringify(coverage));
+  }
+
+  /** Discards all exchanges, and what they have proved. Keeps the fences and the known stores of current members. */
+  #ownersChanged(): void {
     const { store, layout, onError } = this.#deps;
     this.#layouts++;
     for (const peer of this.#all()) {
       peer.latest = undefined;
-      this.#keep(peer, noExchanges);
+      // A power failure must not keep the new coverage together with the old exchanges.
+      this.#keep(peer, noExchanges, true);
     }
-    store.putRules(rulesOf(layout.map)).catch(onError);
+    store.putHistory(undefined).catch(onError);
     const members = new Set(layout.others.map(({ id }) => id));
     for (const byNode of [this.#stores, this.returnedStores])
       for (const node of byNode.keys()) if (!members.has(node)) byNode.delete(node);
@@ -363,13 +400,11 @@ export class ExchangeLog {
     this.#deps.store.putStores(node, now).catch(this.#deps.onError);
   }
 
-  #keep(peer: Peer, kept: PeerExchanges): void {
+  #keep(peer: Peer, kept: PeerExchanges, sync = false): void {
     if (kept === peer.kept) return;
     peer.kept = kept;
     const { node, ownerClass } = peer;
-    this.#deps.store
-      .putExchanges({ peer: node, ownerClass, kept }, { sync: false })
-      .catch(this.#deps.onError);
+    this.#deps.store.putExchanges({ peer: node, ownerClass, kept }, { sync }).catch(this.#deps.onError);
   }
 
   /** Returns the newest fence for any of the node's stores. */

@@ -11,9 +11,9 @@
  *   records   A second exchange with each peer starts after the hints step and succeeds. It fetches writes that hints
  *             delivered to a single replica, or that one replica sent to another before losing its disk.
  *
- * The cycle then repeats. The state is kept in memory. It is valid only while the cluster map stays the same
- * and the store loses no data. A restart, a corrupt record or a new map resets it. All times are in running
- * time (this store's total uptime).
+ * Cycles overlap, so that an epoch doesn't also have to wait for the previous cycle's grace period. The state survives restarts. It is
+ * valid only while replica placement stays the same and the store loses no record. All times are in running time (this store's total
+ * uptime).
  */
 
 import { lastEpoch } from '../../core/causality/closed-epochs.ts';
@@ -32,14 +32,25 @@ export interface HistoryRules {
   readonly graceMs: number;
 }
 
+type Epochs = readonly (readonly [replica: number, epoch: number])[];
+
 interface Wait {
-  readonly epochs: ReadonlyMap<number, number>;
+  readonly epochs: Epochs;
   /** Replica IDs that appear in vector clocks, but that no member had reported as its own when this cycle began. */
   readonly unknown: readonly number[];
   readonly step: 'hints' | 'records';
   /** The current step counts only exchanges that started after this time. */
   readonly sinceMs: number;
-  readonly compared: ReadonlySet<string>;
+  readonly compared: readonly string[];
+}
+
+/** The state of a `CompleteHistory`. Stores keep it as JSON, so the names must not change. */
+export interface SavedHistory {
+  readonly newest: Epochs;
+  readonly stores: readonly (readonly [node: string, replica: number])[];
+  readonly complete: Epochs;
+  readonly unknown: readonly number[];
+  readonly waits: readonly Wait[];
 }
 
 /**
@@ -49,19 +60,41 @@ interface Wait {
 const allButTheNewest = lastEpoch - 1;
 /** The maximum number of unknown stores tracked at once. Any others are recorded later. */
 const unknownMax = 10_000;
+const cyclesPerGrace = 8;
+/** The state of a large cluster is too big to be saved after each exchange, so only this many exchanges of a step count as progress. */
+const savedExchangesMax = 16;
 
 export class CompleteHistory {
+  /** Changes whenever there is progress to save. */
+  revision = 0;
   readonly #rules: HistoryRules;
   /** The newest epoch of each store, by replica ID. */
-  readonly #newest = new Map<number, number>();
+  readonly #newest: Map<number, number>;
   /** The replica ID of each node's store. */
-  readonly #stores = new Map<string, number>();
-  readonly #complete = new Map<number, number>();
-  readonly #unknown = new Set<number>();
-  #wait: Wait | undefined;
+  readonly #stores: Map<string, number>;
+  readonly #complete: Map<number, number>;
+  readonly #unknown: Set<number>;
+  /** The cycles in progress, oldest first. Only the first one counts exchanges. */
+  readonly #waits: Wait[];
 
-  constructor(rules: HistoryRules) {
+  constructor(rules: HistoryRules, saved?: SavedHistory) {
     this.#rules = rules;
+    this.#newest = new Map(saved?.newest);
+    this.#stores = new Map(saved?.stores);
+    this.#complete = new Map(saved?.complete);
+    this.#unknown = new Set(saved?.unknown);
+    this.#waits = [...(saved?.waits ?? [])];
+  }
+
+  /** The result may be stored only after the records that this node holds now are durable. */
+  save(): SavedHistory {
+    return {
+      newest: [...this.#newest],
+      stores: [...this.#stores],
+      complete: [...this.#complete],
+      unknown: [...this.#unknown],
+      waits: [...this.#waits],
+    };
   }
 
   /**
@@ -76,12 +109,13 @@ export class CompleteHistory {
   }
 
   get step(): 'hints' | 'records' | undefined {
-    return this.#wait?.step;
+    return this.#waits[0]?.step;
   }
 
   /** Returns true if starting an exchange with the peer now would help complete the current step. */
   waitsFor(peer: string, nowMs: number): boolean {
-    return this.#wait === undefined || (nowMs > this.#wait.sinceMs && !this.#wait.compared.has(peer));
+    const [wait] = this.#waits;
+    return wait === undefined || (nowMs > wait.sinceMs && !wait.compared.includes(peer));
   }
 
   /** Records which store a node currently uses. The node may be a peer or this node. */
@@ -90,7 +124,10 @@ export class CompleteHistory {
     if (before !== undefined && before !== replica) this.#newest.set(before, allButTheNewest);
     this.#stores.set(node, replica);
     // The store was presumed gone, but has returned.
-    if (this.#newest.get(replica) === allButTheNewest) this.#complete.delete(replica);
+    if (this.#newest.get(replica) === allButTheNewest) {
+      this.#complete.delete(replica);
+      this.revision++;
+    }
     this.#newest.set(replica, newestEpoch);
     this.#unknown.delete(replica);
   }
@@ -98,10 +135,11 @@ export class CompleteHistory {
   /** Records a successful exchange with the peer. */
   compared(peer: string, startedAtMs: number, store: ReportedStore): void {
     this.isStoreOf(peer, store.replica, store.newestEpoch);
-    const wait = this.#wait;
-    if (wait === undefined || startedAtMs <= wait.sinceMs) return;
+    const [wait] = this.#waits;
+    if (wait === undefined || startedAtMs <= wait.sinceMs || wait.compared.includes(peer)) return;
     if (wait.step === 'hints' && store.keepsHints) return;
-    this.#wait = { ...wait, compared: new Set([...wait.compared, peer]) };
+    this.#waits[0] = { ...wait, compared: [...wait.compared, peer] };
+    if (wait.compared.length < savedExchangesMax) this.revision++;
   }
 
   /**
@@ -113,14 +151,23 @@ export class CompleteHistory {
     peers: readonly string[],
     { keepsHints, lost }: { readonly keepsHints: boolean; readonly lost: readonly number[] },
   ): void {
-    const wait = this.#wait;
-    if (wait === undefined) {
-      this.#begin(nowMs, lost);
-      return;
-    }
-    if (nowMs <= wait.sinceMs || !peers.every((peer) => wait.compared.has(peer))) return;
+    this.#step(nowMs, peers, keepsHints);
+    const { graceMs } = this.#rules;
+    // A later cycle proves more, so the next one is the last whose grace period has passed.
+    while ((this.#waits[2]?.sinceMs ?? nowMs) < nowMs) this.#waits.splice(1, 1);
+    const last = this.#waits.at(-1);
+    const isDue = last === undefined || nowMs + graceMs - last.sinceMs > graceMs / cyclesPerGrace;
+    if (isDue && this.#waits.length < 2 * cyclesPerGrace) this.#begin(nowMs, lost);
+  }
+
+  #step(nowMs: number, peers: readonly string[], keepsHints: boolean): void {
+    const [wait] = this.#waits;
+    if (wait === undefined || nowMs <= wait.sinceMs) return;
+    const compared = new Set(wait.compared);
+    if (!peers.every((peer) => compared.has(peer)) || (wait.step === 'hints' && keepsHints)) return;
+    this.revision++;
     if (wait.step === 'hints') {
-      if (!keepsHints) this.#wait = { ...wait, step: 'records', sinceMs: nowMs, compared: new Set() };
+      this.#waits[0] = { ...wait, step: 'records', sinceMs: nowMs, compared: [] };
       return;
     }
     for (const [replica, epoch] of wait.epochs) {
@@ -132,18 +179,19 @@ export class CompleteHistory {
     // is gone.
     for (const replica of wait.unknown)
       if (this.#unknown.delete(replica)) this.#newest.set(replica, allButTheNewest);
-    this.#begin(nowMs, lost);
+    this.#waits.shift();
   }
 
   #begin(nowMs: number, lost: readonly number[]): void {
     const epochs = new Map(this.#newest);
     for (const replica of lost) epochs.set(replica, lastEpoch);
-    this.#wait = {
-      epochs,
+    this.revision++;
+    this.#waits.push({
+      epochs: [...epochs],
       unknown: [...this.#unknown],
       step: 'hints',
       sinceMs: nowMs + this.#rules.graceMs,
-      compared: new Set(),
-    };
+      compared: [],
+    });
   }
 }

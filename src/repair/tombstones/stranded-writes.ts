@@ -19,7 +19,8 @@ export interface StrandedWritesDependencies extends Pick<NodeContext, 'env' | 'l
 
 /** Several reports arrive during a tombstone's grace period, so waiting for them delays nothing while the members are up. */
 const reportsPerGrace = 8;
-const pollMsMax = 60_000;
+/** The reports are kept in memory, so a node asks for them soon after it starts. */
+const pollMsMax = 5_000;
 const timeoutMs = 5_000;
 
 export class StrandedWrites implements BackgroundService {

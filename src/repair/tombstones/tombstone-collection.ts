@@ -1,7 +1,7 @@
 /**
- * Garbage-collects tombstones. It scans the index of each partition that is due (repair/core/collection-schedule.ts) in small
- * batches, and removes the records that tombstone-policy.ts finds deletable. A removal updates the Merkle trees atomically, and is
- * skipped if the record has a pending write.
+ * Garbage-collects tombstones. It scans the index of each partition that is due (repair/core/collection-schedule.ts), and removes the
+ * records that tombstone-policy.ts finds deletable. The records of a slice are collected concurrently, even across partitions, so they
+ * share round trips and fsyncs. A removal updates the Merkle trees atomically, and is skipped if the record has a pending write.
  */
 
 import type { NodeContext } from '../../context/node-context.ts';
@@ -10,31 +10,38 @@ import { deathOfEncoded } from '../../core/causality/record-death.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import { stableClassOf } from '../../core/layout/owner-class.ts';
 import { expires, remainingMicros } from '../../core/linearizable/expiry.ts';
+import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import {
   decodeLinearizableRecord,
   isLinearizableRecord,
   mayGo,
 } from '../../core/linearizable/linearizable-record-codec.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
-import { yieldToEventLoop } from '../../env/async.ts';
+import { sleep, yieldToEventLoop } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { PlacedRecords } from '../../replica/placed-records.ts';
 import type { PlacedKey, Replica } from '../../replica/replica.ts';
 import type { Collected, IndexedTombstone, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
 import type { ExchangeLog } from '../anti-entropy/exchange-log.ts';
+import { busyPauseMs, CollectionPace } from '../core/collection-pace.ts';
 import { CollectionSchedule } from '../core/collection-schedule.ts';
 import type { TombstonePolicy } from './tombstone-policy.ts';
 
 export interface TombstoneCollectionDependencies extends Pick<NodeContext, 'env' | 'clusterTime' | 'layout'> {
+  readonly admission: { readonly requests: number };
   readonly replica: Replica;
   readonly records: PlacedRecords;
   /**
    * Asks the leader of a linearizable key to clean up the key. The leader collects a tombstone if possible,
    * and deletes a value that has expired. Rejects with EngineError.
    */
-  readonly collectLinearizable: (place: PlacedKey, isForgettable: boolean) => Promise<void>;
+  readonly collectLinearizable: (
+    place: PlacedKey,
+    held: LinearizableRecord,
+    isForgettable: boolean,
+  ) => Promise<void>;
   readonly index: Pick<TombstoneStore, 'partitions' | 'takeChanges' | 'page' | 'remove' | 'raiseCollected'>;
-  readonly policy: Pick<TombstonePolicy, 'stateOf' | 'comparedOf' | 'isForgettable'>;
+  readonly policy: Pick<TombstonePolicy, 'stateOf' | 'comparedOf' | 'isForgettable' | 'counters'>;
   readonly exchanges: Pick<ExchangeLog, 'advance'>;
   readonly runningMs: () => number;
   readonly throttle: Throttle;
@@ -42,7 +49,6 @@ export interface TombstoneCollectionDependencies extends Pick<NodeContext, 'env'
 }
 
 export interface CollectionCounters {
-  collected: number;
   /** The number of completed passes. */
   passes: number;
   /** The size of the index as of each partition's last scan. */
@@ -57,6 +63,7 @@ export interface CollectionCounters {
 /** What the last scan of a partition left in the index. */
 interface Scan {
   readonly schedule: CollectionSchedule;
+  readonly startedAtMs: number;
   firstArrivedAtMs: number;
   collectable: number;
   overdue: number;
@@ -64,16 +71,27 @@ interface Scan {
   blocked?: { readonly place: PlacedKey; readonly arrivedAtMs: number };
 }
 
-const sliceEntries = 128;
+/** An entry whose record has to be read. */
+interface DueEntry {
+  readonly entry: IndexedTombstone;
+  readonly place: PlacedKey;
+  readonly scan: Scan;
+}
+
+const pageEntries = 128;
+const sliceEntries = 256;
+/** The number of records that are read in one event-loop iteration. */
+const burstEntries = 32;
 /** The interval between passes, as a fraction of the grace period. */
 const passPart = 1 / 32;
 const passMsMin = 250;
 const pollMs = 500;
 const passMsMax = 600_000;
+/** The fractional parts of its multiples are spread evenly. */
+const goldenRatio = (1 + Math.sqrt(5)) / 2;
 
 export class TombstoneCollection implements BackgroundService {
   readonly counters: CollectionCounters = {
-    collected: 0,
     passes: 0,
     indexed: 0,
     collectable: 0,
@@ -88,8 +106,12 @@ export class TombstoneCollection implements BackgroundService {
   readonly #scans = new Map<PartitionId, Scan | undefined>();
   /** The map version of the last pass, or `undefined` before the first pass. */
   #mapVersion: number | undefined;
-  /** The number of records read since the last call to the throttle. */
-  #keysRead = 0;
+  readonly #pace = new CollectionPace();
+  /** The next slice. */
+  #due: DueEntry[] = [];
+  /** The scans that have reached the end of their partition, and are waiting for the next slice. */
+  #ending: (readonly [PartitionId, Scan])[] = [];
+  #bytesRemoved = 0;
 
   constructor(dependencies: TombstoneCollectionDependencies, graceMs: number) {
     this.#deps = dependencies;
@@ -99,12 +121,28 @@ export class TombstoneCollection implements BackgroundService {
   }
 
   start(): void {
-    this.#tasks.every(this.#passMs, () => this.pass());
-    // Poll the store's uptime counter, because it falls behind if it isn't read regularly.
-    this.#tasks.every(pollMs, this.#deps.runningMs);
+    const { exchanges, runningMs } = this.#deps;
+    // The schedule follows the running time, so that frequent restarts can't keep postponing the first pass.
+    this.#tasks.after(this.#passMs - (runningMs() % this.#passMs), () => {
+      let running: Promise<void> | undefined;
+      const tick = async (): Promise<void> => {
+        running ??= this.#tasks.run(() => this.pass()).then(() => (running = undefined));
+        // A long pass must hold up neither the exchanges nor the metrics.
+        await exchanges.advance();
+        this.#count();
+      };
+      this.#tasks.every(this.#passMs, tick);
+      return tick();
+    });
+    // This also polls the store's uptime counter, which falls behind if it isn't read regularly.
+    this.#tasks.every(pollMs, () => this.#earn());
   }
 
-  /** Stops scanning, and resolves once the current batch has ended. The store can then be closed. */
+  #earn(): void {
+    this.#pace.earn(this.#deps.policy.counters.created, this.#deps.runningMs());
+  }
+
+  /** Stops scanning, and resolves once the current slice has ended. The store can then be closed. */
   stop(): Promise<void> {
     return this.#tasks.stop();
   }
@@ -121,14 +159,18 @@ export class TombstoneCollection implements BackgroundService {
       if (scan === undefined) this.#scans.set(partition, undefined);
       else scan.schedule.changed(count, runningMs());
     }
-    for (const [partition, last] of this.#scans) {
-      if (last !== undefined && !this.#isDue(last)) continue;
-      const scan = await this.#scan(partition);
+    const due = [...this.#scans].filter(([, last]) => last === undefined || this.#isDue(last));
+    // Each pass starts somewhere else, so that no partition starves if restarts keep interrupting the passes.
+    const first = Math.floor(((Math.floor(runningMs() / this.#passMs) * goldenRatio) % 1) * due.length);
+    this.#due = [];
+    this.#ending = [];
+    for (const [partition] of [...due.slice(first), ...due.slice(0, first)]) {
+      await this.#scan(partition);
       if (this.#tasks.signal.aborted) return;
-      if (scan.schedule.entries === 0) this.#scans.delete(partition);
-      else this.#scans.set(partition, scan);
     }
+    await this.#collectSlice();
     this.#mapVersion = version;
+    this.counters.passes++;
     this.#count();
   }
 
@@ -144,7 +186,6 @@ export class TombstoneCollection implements BackgroundService {
   #count(): void {
     const nowMs = this.#deps.runningMs();
     const counters = Object.assign(this.counters, { indexed: 0, collectable: 0, oldestMs: 0, overdue: 0 });
-    counters.passes++;
     for (const scan of this.#scans.values()) {
       if (scan === undefined) continue;
       counters.indexed += scan.schedule.entries;
@@ -154,40 +195,65 @@ export class TombstoneCollection implements BackgroundService {
     }
   }
 
-  async #scan(partition: PartitionId): Promise<Scan> {
-    const { index, runningMs, env, throttle } = this.#deps;
+  async #scan(partition: PartitionId): Promise<void> {
+    const { index, runningMs, env } = this.#deps;
     const nowMs = runningMs();
     const schedule = new CollectionSchedule(nowMs, this.#graceMs);
-    const scan: Scan = { schedule, firstArrivedAtMs: nowMs, collectable: 0, overdue: 0 };
+    const scan: Scan = { schedule, startedAtMs: nowMs, firstArrivedAtMs: nowMs, collectable: 0, overdue: 0 };
     let after: Uint8Array | undefined;
     do {
-      const { entries, last } = await index.page(after, sliceEntries, partition);
+      const { entries, last } = await index.page(after, pageEntries, partition);
       for (const entry of entries) {
-        if (this.#tasks.signal.aborted) return scan;
-        // A corrupt entry has no arrival time, so it is always due.
-        const { arrivedAtMs = 0 } = entry;
-        const dueMs = await this.#poll(entry, scan);
-        if (dueMs === 'removed') continue;
-        schedule.keep(arrivedAtMs, Math.max(nowMs, dueMs));
-        scan.firstArrivedAtMs = Math.min(scan.firstArrivedAtMs, entry.arrivedAtMs ?? nowMs);
+        const place = this.#ownedPlace(entry.recordKey);
+        // Most entries are too recent to be collected, so skip reading their records.
+        if (place !== undefined && this.#mayBeDue(entry, place)) this.#due.push({ entry, place, scan });
+        else keep(scan, entry, (entry.arrivedAtMs ?? 0) + this.#graceMs);
       }
       after = last;
-      if (this.#keysRead > 0) await throttle.take(this.#keysRead, 0);
-      this.#keysRead = 0;
+      if (after === undefined) this.#ending.push([partition, scan]);
+      if (this.#due.length >= sliceEntries) await this.#collectSlice();
       await yieldToEventLoop(env.timers);
     } while (after !== undefined && !this.#tasks.signal.aborted);
-    return scan;
+  }
+
+  async #collectSlice(): Promise<void> {
+    const { env, admission, policy, throttle } = this.#deps;
+    const due = this.#due.splice(0);
+    const startedMs = env.clock.monotonicMs();
+    const { written } = policy.counters;
+    let isBusy = admission.requests > 0;
+    const bursts: Promise<PromiseSettledResult<void>[]>[] = [];
+    for (let at = 0; at < due.length && !this.#tasks.signal.aborted; at += burstEntries) {
+      bursts.push(Promise.allSettled(due.slice(at, at + burstEntries).map((each) => this.#collect(each))));
+      await yieldToEventLoop(env.timers);
+      isBusy ||= admission.requests > 0;
+    }
+    // Wait for all of them even after a failure, because the store may be closed once the pass has ended.
+    for (const result of (await Promise.all(bursts)).flat())
+      if (result.status === 'rejected') throw result.reason;
+    for (const [partition, scan] of this.#ending.splice(0)) {
+      if (scan.schedule.entries === 0) this.#scans.delete(partition);
+      else this.#scans.set(partition, scan);
+    }
+    const bytes = this.#bytesRemoved;
+    this.#bytesRemoved = 0;
+    this.#earn();
+    if (this.#pace.spend(due.length)) return;
+    // A replica may be busy with the writes of other coordinators.
+    if (isBusy || policy.counters.written > written)
+      await sleep(env.timers, busyPauseMs(env.clock.monotonicMs() - startedMs), this.#tasks.signal);
+    await throttle.take(due.length, bytes);
+  }
+
+  async #collect(due: DueEntry): Promise<void> {
+    const dueMs = await this.#poll(due);
+    if (dueMs !== 'removed') keep(due.scan, due.entry, dueMs);
   }
 
   /** Collects the entry's record if possible. Otherwise, returns the earliest time to try again, which may be in the past. */
-  async #poll(entry: IndexedTombstone, scan: Scan): Promise<number | 'removed'> {
-    const { replica, policy, throttle } = this.#deps;
-    const { arrivedAtMs = 0 } = entry;
+  async #poll({ entry: { arrivedAtMs = 0 }, place, scan }: DueEntry): Promise<number | 'removed'> {
+    const { replica, policy } = this.#deps;
     const agedMs = arrivedAtMs + this.#graceMs;
-    const place = this.#ownedPlace(entry.recordKey);
-    // Most entries are too recent to be collected, so skip reading their records.
-    if (place === undefined || !this.#mayBeDue(entry, place)) return agedMs;
-    this.#keysRead++;
     const read = replica.readDisk(place);
     if (read.kind === 'corrupt') return agedMs;
     if (read.kind === 'absent') return await this.#unindex(place);
@@ -207,8 +273,8 @@ export class TombstoneCollection implements BackgroundService {
         scan.collectable++;
         return agedMs;
       case 'deletable':
-        await throttle.take(1, read.record.length);
-        return (await this.#delete(place)) ? 'removed' : agedMs;
+        this.#bytesRemoved += read.record.length;
+        return (await this.#delete(place, state.collected)) ? 'removed' : agedMs;
     }
   }
 
@@ -224,8 +290,9 @@ export class TombstoneCollection implements BackgroundService {
     const leftMicros = expires(record)
       ? remainingMicros(record, this.#deps.clusterTime.nowMicros(), nowMs - arrivedAtMs)
       : 0;
-    if (leftMicros <= 0) await collectLinearizable(place, policy.isForgettable(place, bytes));
-    return nowMs + leftMicros / 1_000;
+    if (leftMicros > 0) return nowMs + leftMicros / 1_000;
+    await collectLinearizable(place, record, policy.isForgettable(place, bytes));
+    return nowMs;
   }
 
   /** Removes the entry of a record that was overwritten or removed. If a write is pending, the entry may belong to that write. */
@@ -236,17 +303,13 @@ export class TombstoneCollection implements BackgroundService {
   }
 
   /** Removes a tombstone. There is no await between the final check and the removal, so the record can't change in between. */
-  async #delete(place: PlacedKey): Promise<boolean> {
+  async #delete(place: PlacedKey, collected: Collected): Promise<boolean> {
     const { replica, index } = this.#deps;
-    const collected = this.#collectedBy(place);
-    if (collected === undefined || this.#tasks.signal.aborted) return false;
     // Persist the collection watermark first. Even after a crash, this node must reject hints that could undo the deletion.
     await index.raiseCollected(place.partition, collected);
     const now = this.#collectedBy(place);
     if (now === undefined || now.mark > collected.mark || now.diedMicros > collected.diedMicros) return false;
-    if (replica.remove(place, () => true).kind !== 'removed') return false;
-    this.counters.collected++;
-    return true;
+    return replica.remove(place, () => true).kind === 'removed';
   }
 
   #collectedBy(place: PlacedKey): Collected | undefined {
@@ -257,6 +320,7 @@ export class TombstoneCollection implements BackgroundService {
   }
 
   #mayBeDue({ arrivedAtMs }: IndexedTombstone, place: PlacedKey): boolean {
+    // A corrupt entry has no arrival time, so it is always due.
     if (arrivedAtMs === undefined) return true;
     const livedMs = this.#deps.runningMs() - arrivedAtMs;
     if (livedMs < this.#graceMs) return false;
@@ -278,4 +342,10 @@ export class TombstoneCollection implements BackgroundService {
       throw error;
     }
   }
+}
+
+/** Notes an entry that stays in the index, and needs no attention before `dueMs`. */
+function keep(scan: Scan, { arrivedAtMs }: IndexedTombstone, dueMs: number): void {
+  scan.schedule.keep(arrivedAtMs ?? 0, Math.max(scan.startedAtMs, dueMs));
+  scan.firstArrivedAtMs = Math.min(scan.firstArrivedAtMs, arrivedAtMs ?? scan.startedAtMs);
 }

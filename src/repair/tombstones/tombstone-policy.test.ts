@@ -1,7 +1,6 @@
 import { crc32 } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
 import { encodeRecord } from '../../core/causality/record-codec.ts';
-import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { nextReplicaId, nodeId, partitionId, replicaId } from '../../core/identity.ts';
 import { type HintedPlace, TombstonePolicy, type TombstonePolicyDependencies } from './tombstone-policy.ts';
 
@@ -17,7 +16,10 @@ const lastWriteWins: HintedPlace = {
 };
 
 /** A policy on node `a`. The test may keep changing `layout`. */
-function policyWith(dependencies: object, layout: object = {}): TombstonePolicy {
+function policyWith(
+  dependencies: { readonly exchanges?: object; readonly [name: string]: unknown },
+  layout: object = {},
+): TombstonePolicy {
   const defaults = {
     self: { id: nodeId('a') },
     map: {},
@@ -34,6 +36,10 @@ function policyWith(dependencies: object, layout: object = {}): TombstonePolicy 
     clusterMicros: () => 1e12,
     runningMs: () => 0,
     ...dependencies,
+    exchanges: Object.setPrototypeOf(dependencies.exchanges ?? {}, {
+      ownersSinceMs: 0,
+      bucketsSinceMs: new Map(),
+    }),
   };
   return new TombstonePolicy(all as unknown as TombstonePolicyDependencies, 1_000);
 }
@@ -146,25 +152,18 @@ test('nothing is aged or collectable during a membership change, and a new map r
   const nowMs = 100_000;
   const buckets = new Map([['default', { replication: 2 }]]);
   const layout = { buckets, step: undefined as string | undefined };
-  const mapOf = (id: string) => ({ present: { members: [{ id }], buckets: [] } }) as unknown as ClusterMap;
-  let resets = 0;
-  const changing = policyWith(
-    {
-      exchanges: {
-        of: () => ({
-          confirmedBeforeMs: compared,
-          collectableBeforeMs: compared,
-          deletableBeforeMs: compared,
-          collectedMark: 1,
-        }),
-        mayBeElsewhere: () => false,
-        ownersChanged: () => resets++,
-      },
-      index: { arrivedAtMs: () => 1 },
-      runningMs: () => nowMs,
-    },
-    layout,
-  );
+  const exchanges = {
+    of: () => ({
+      confirmedBeforeMs: compared,
+      collectableBeforeMs: compared,
+      deletableBeforeMs: compared,
+      collectedMark: 1,
+    }),
+    mayBeElsewhere: () => false,
+    ownersSinceMs: 0,
+    bucketsSinceMs: new Map<string, number>(),
+  };
+  const changing = policyWith({ exchanges, index: { arrivedAtMs: () => 1 }, runningMs: () => nowMs }, layout);
   const recordKey = new TextEncoder().encode('default\0key');
   const says = (): readonly unknown[] => [
     changing.isAged(recordKey, deletionBy(self)),
@@ -180,17 +179,13 @@ test('nothing is aged or collectable during a membership change, and a new map r
   // No exchange covered the leftover records of a deleted bucket until the bucket was recreated.
   const left = { ...place, recordKey: new TextEncoder().encode('again\0key') };
   buckets.set('again', { replication: 2 });
-  changing.layoutChanged(mapOf('a'), mapOf('a'));
+  exchanges.bucketsSinceMs.set('again', nowMs);
   expect(changing.stateOf(left, deletionBy(self)).kind).toBe('waiting');
   expect(says()).toEqual([true, true, 'deletable']);
 
   compared = undefined;
   expect(changing.stateOf(place, deletionBy(self))).toEqual({ kind: 'waiting', overdue: true });
-  changing.layoutChanged(mapOf('a'), mapOf('a'));
-  expect(changing.stateOf(place, deletionBy(self))).toEqual({ kind: 'waiting', overdue: true });
-  expect(resets).toBe(0);
-  changing.layoutChanged(mapOf('b'), mapOf('a'));
-  expect(resets).toBe(1);
+  exchanges.ownersSinceMs = nowMs;
   expect(changing.stateOf(place, deletionBy(self))).toEqual({ kind: 'waiting', overdue: false });
 });
 

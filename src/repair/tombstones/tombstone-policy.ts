@@ -8,13 +8,11 @@ import { equalBytes } from '../../core/bytes.ts';
 import type { Actor, HybridClock } from '../../core/causality/clocks.ts';
 import { decodeRecord, decodeRecordClock } from '../../core/causality/record-codec.ts';
 import { deathOfEncoded } from '../../core/causality/record-death.ts';
-import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { isSettled as isActorSettled } from '../../core/cluster-map/settled-stores.ts';
 import { type NodeId, type PartitionId, storeOf } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { stableClassOf } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
-import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
 import { keepsAge } from '../../core/linearizable/expiry.ts';
 import {
@@ -47,7 +45,10 @@ export interface TombstonePolicyDependencies
     Pick<ExchangeLogDependencies, 'runningMs' | 'onError'> {
   readonly identity: Pick<IdentityStore, 'replicaId' | 'bornMark'>;
   readonly index: Pick<TombstoneStore, 'put' | 'remove' | 'arrivedAtMs' | 'collected'>;
-  readonly exchanges: Pick<ExchangeLog, 'of' | 'mayBeElsewhere' | 'isElsewhere' | 'ownersChanged'>;
+  readonly exchanges: Pick<
+    ExchangeLog,
+    'of' | 'mayBeElsewhere' | 'isElsewhere' | 'ownersSinceMs' | 'bucketsSinceMs'
+  >;
   readonly strandedWrites: Pick<StrandedWrites, 'mayPrecede'>;
   readonly replica: { isPending(recordKey: Uint8Array): boolean };
   readonly clock: Pick<HybridClock, 'now'>;
@@ -81,6 +82,12 @@ export type TombstoneState =
 const arrivingMin = 4_096;
 
 export class TombstonePolicy {
+  /** Since startup: all writes of records, the records that became tombstones or got an expiry, and those that were collected. */
+  readonly counters: { written: number; created: number; collected: number } = {
+    written: 0,
+    created: 0,
+    collected: 0,
+  };
   readonly #deps: TombstonePolicyDependencies;
   readonly #graceMs: number;
   readonly #steady: SteadyClock;
@@ -92,33 +99,12 @@ export class TombstonePolicy {
   /** The size at which `#arriving` is pruned next. */
   #checkAt = arrivingMin;
   readonly #otherReplicas = new WeakMap<readonly NodeId[], readonly NodeId[]>();
-  /** When replica placement last changed, in running time (store uptime). */
-  #ownersSinceMs = 0;
-  #bucketNames: ReadonlySet<string>;
-  /** When each bucket was created, in running time (store uptime). Includes only buckets created since startup. */
-  readonly #bucketSinceMs = new Map<string, number>();
 
   constructor(dependencies: TombstonePolicyDependencies, graceMs: number) {
     this.#deps = dependencies;
     this.#graceMs = graceMs;
     this.#steady = new SteadyClock(graceMs);
     this.#steady.observe(dependencies.clusterMicros(), dependencies.runningMs());
-    this.#bucketNames = new Set(dependencies.layout.buckets.keys());
-  }
-
-  /** Must be called for each new cluster map before the node serves any request under it. */
-  layoutChanged(map: ClusterMap, before: ClusterMap): void {
-    const { layout, exchanges, runningMs } = this.#deps;
-    const { buckets } = layout;
-    const nowMs = runningMs();
-    // Discard past exchanges only if placement changed. Otherwise a cluster that adds a bucket daily would never collect
-    // tombstones.
-    if (!hasSameOwners(map, before)) {
-      exchanges.ownersChanged();
-      this.#ownersSinceMs = nowMs;
-    }
-    for (const name of buckets.keys()) if (!this.#bucketNames.has(name)) this.#bucketSinceMs.set(name, nowMs);
-    this.#bucketNames = new Set(buckets.keys());
   }
 
   /**
@@ -134,10 +120,14 @@ export class TombstonePolicy {
     if (after === undefined) {
       // It's safe to remove the index entry before the record changes, because a tombstone without an entry is treated as new.
       index.remove(partition, recordKey).catch(onError);
+      // Records also disappear with their bucket or partition. The removal of a linearizable key may come from another node.
+      if (isPerishable(before) && !this.#areOwnersChanging && this.#place(recordKey))
+        this.counters.collected++;
       return;
     }
-    if (isLinearizableRecord(after) ? !mayGo(after) : deathOfEncoded(after) === undefined) return;
-    if (before instanceof Uint8Array && equalBytes(before, after)) return;
+    this.counters.written++;
+    if (!isPerishable(after) || (before instanceof Uint8Array && equalBytes(before, after))) return;
+    if (!isPerishable(before)) this.counters.created++;
     let keptMs: number | undefined;
     try {
       if (isRewrite(before, after)) keptMs = this.#arrivedAtMs(partition, recordKey, before);
@@ -230,7 +220,7 @@ export class TombstonePolicy {
     if (isCollectable(death, times, rules)) return { kind: 'collectable' };
     const { arrivedAtMs = rules.nowMs, confirmedBeforeMs } = times;
     const isConfirmed = confirmedBeforeMs !== undefined && arrivedAtMs < confirmedBeforeMs;
-    const waitedMs = rules.nowMs - Math.max(arrivedAtMs, this.#ownersSinceMs);
+    const waitedMs = rules.nowMs - Math.max(arrivedAtMs, this.#deps.exchanges.ownersSinceMs);
     return { kind: 'waiting', overdue: !isConfirmed && waitedMs > 2 * rules.graceMs };
   }
 
@@ -342,13 +332,9 @@ export class TombstonePolicy {
     return { arrivedAtMs: arrivedAtMs && Math.max(arrivedAtMs, this.#bucketSince(recordKey)), ...compared };
   }
 
-  /**
-   * Returns when the record's bucket was created, or 0 if that was before startup. A deleted bucket with the same name may have
-   * left records behind, and exchanges that ran before this time didn't cover those records.
-   */
   #bucketSince(recordKey: Uint8Array): number {
-    if (this.#bucketSinceMs.size === 0) return 0;
-    return this.#bucketSinceMs.get(bucketNameOf(recordKey)) ?? 0;
+    const { bucketsSinceMs } = this.#deps.exchanges;
+    return bucketsSinceMs.size === 0 ? 0 : (bucketsSinceMs.get(bucketNameOf(recordKey)) ?? 0);
   }
 
   #place(recordKey: Uint8Array): CheckedPlace | undefined {
@@ -370,6 +356,11 @@ export class TombstonePolicy {
     }
     return others;
   }
+}
+
+function isPerishable(record: Uint8Array | 'corrupt' | undefined): boolean {
+  if (record === undefined || record === 'corrupt') return false;
+  return isLinearizableRecord(record) ? mayGo(record) : deathOfEncoded(record) !== undefined;
 }
 
 function aheadMicros({ graceMs }: TombstoneRules): number {

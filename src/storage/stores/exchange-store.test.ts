@@ -12,28 +12,28 @@ const process = { replicaId: 7, generation: 1, openedAtMark: 50 };
 const maturing = { startedAtMs: 1, endedAtMs: 2, process, peerMark: 3, ownMark: 4, ownMarkAtMs: 5 };
 const kept: PeerExchanges = { maturing: [maturing], relied: [{ ...maturing, reliedAtMs: 6 }] };
 
-test('discards only the exchanges that ran under different rules', async () => {
+test('reads back what it has stored', async () => {
   const engine = openMemoryEngine();
   const store = new ExchangeStore({
     engine,
     crc32,
     commit: new GroupCommit({ engine, env: systemEnv() }),
   });
-  const rules = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);
   const exchanges = { peer: nodeId('n2'), ownerClass: stableOwnerClass(3), kept };
-  await store.keepUnder(rules);
   await store.putExchanges(exchanges, { sync: true });
   await store.putFence(7, { process, mark: 3 });
   await store.putStores(nodeId('n2'), [6, 7]);
-  await store.keepUnder(rules);
+  await store.putCoverage('the coverage');
+  await store.putHistory('the history');
   const all = {
     comparisons: [exchanges],
     fences: new Map([[7, { process, mark: 3 }]]),
     stores: new Map([[nodeId('n2'), [6, 7]]]),
   };
   expect(await store.read()).toEqual(all);
-  await store.keepUnder(rules.toReversed());
-  expect(await store.read()).toEqual({ ...all, comparisons: [] });
+  expect([store.coverage(), store.history()]).toEqual(['the coverage', 'the history']);
+  await store.putHistory(undefined);
+  expect(store.history()).toBeUndefined();
 });
 
 test('a corrupt fence does not mark any store as outdated', async () => {

@@ -5,18 +5,18 @@
  *   0x07 0x01, owner class (class-bytes.ts), peer's node ID  the exchanges with that peer
  *   0x07 0x02, replica ID (8 bytes)                         the fence for that store
  *   0x07 0x03, peer's node ID                               the replica IDs that the peer has used
- *   0x07 0x04                                               the digest of the rules under which the exchanges ran (8 bytes)
+ *   0x07 0x04                                               what the exchanges cover (repair/core/coverage.ts), or an 8-byte map digest
  *   0x07 0x05                                               0 while an empty store is syncing, and then 1 (multi-region clusters only)
  *   0x07 0x06                                               0 or 1 while a store is rebuilding, and then its replica ID
+ *   0x07 0x07                                               the progress of vector clock compaction (repair/core/complete-history.ts)
  *
- * Values other than the digest are a format byte followed by 8-byte big-endian numbers (see repair/core/peer-exchanges.ts).
+ * The coverage and the progress are JSON. The other values are a format byte followed by 8-byte big-endian numbers (see repair/core/peer-exchanges.ts).
  *
  * Corrupt entries are ignored. Losing an exchange only delays collection, and a lost list of replica IDs is relearned from
  * handshakes. Losing a fence is harmful only if the peer is also restored from an old disk. Treating a corrupt fence as the highest
  * possible watermark would be worse, because one flipped bit on this node would make a healthy peer quarantine all its data.
  */
 
-import { equalBytes } from '../../core/bytes.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import type { Fence } from '../core/stored-exchanges.ts';
@@ -52,9 +52,11 @@ const prefix = 0x07;
 const exchangeKind = 0x01;
 const fenceKind = 0x02;
 const storesKind = 0x03;
-const rulesKind = 0x04;
+const coverageKind = 0x04;
 const syncKind = 0x05;
 const completeKind = 0x06;
+const historyKind = 0x07;
+const digestLength = 8;
 const format = 1;
 const numbersOfMaturing = 8;
 const numbersOfRelied = 9;
@@ -67,34 +69,30 @@ export class ExchangeStore {
     this.#deps = deps;
   }
 
-  /**
-   * Discards the stored exchanges if the buckets or the replica placement have changed, because those exchanges may not have
-   * covered every key. `rules` is an 8-byte digest of the current buckets and placement. Call this before `read`. Rejects with
-   * EngineError.
-   */
-  async keepUnder(rules: Uint8Array): Promise<void> {
-    const { engine, crc32, commit } = this.#deps;
-    const key = Uint8Array.of(prefix, rulesKind);
-    const stored = engine.get(key);
-    const before = stored === undefined ? undefined : openValue(crc32, key, stored);
-    if (before !== undefined && equalBytes(before, rules)) return;
-    const range = {
-      from: Uint8Array.of(prefix, exchangeKind),
-      to: Uint8Array.of(prefix, exchangeKind + 1),
-    };
-    for await (const [old] of engine.entries(range))
-      await commit.write({ kind: 'delete', key: old }, { sync: true });
-    await this.putRules(rules);
+  /** Returns the coverage, or the digest of the only cluster map that the exchanges are valid for. Throws EngineError. */
+  coverage(): string | Uint8Array | undefined {
+    const payload = this.#payloadAt(coverageKind);
+    return payload?.length === digestLength ? payload : payload && new TextDecoder().decode(payload);
   }
 
-  /**
-   * Stores the digest of the buckets and placement that future exchanges will run under. The caller must first queue the removal of
-   * older exchanges. Rejects with EngineError.
-   */
-  putRules(rules: Uint8Array): Promise<void> {
-    const { crc32, commit } = this.#deps;
-    const key = Uint8Array.of(prefix, rulesKind);
-    return commit.write({ kind: 'put', key, value: sealValue(crc32, key, rules) }, { sync: true });
+  /** The caller must first queue the removal of the exchanges that it no longer covers. Rejects with EngineError. */
+  putCoverage(text: string): Promise<void> {
+    return this.#putText(coverageKind, text);
+  }
+
+  /** Throws EngineError. */
+  history(): string | undefined {
+    const payload = this.#payloadAt(historyKind);
+    return payload && new TextDecoder().decode(payload);
+  }
+
+  /** Resolves once the change is durable. Rejects with EngineError. */
+  putHistory(text: string | undefined): Promise<void> {
+    if (text !== undefined) return this.#putText(historyKind, text);
+    return this.#deps.commit.write(
+      { kind: 'delete', key: Uint8Array.of(prefix, historyKind) },
+      { sync: true },
+    );
   }
 
   /** Rejects with EngineError. */
@@ -178,12 +176,24 @@ export class ExchangeStore {
 
   /** Returns `undefined` if the entry is missing, and 0 if it is corrupt. */
   #numberAt(kind: number): number | undefined {
+    if (this.#deps.engine.get(Uint8Array.of(prefix, kind)) === undefined) return undefined;
+    const payload = this.#payloadAt(kind);
+    return (payload && numbersIn(payload)?.[0]) ?? 0;
+  }
+
+  /** Returns `undefined` if the entry is missing or corrupt. */
+  #payloadAt(kind: number): Uint8Array | undefined {
     const { engine, crc32 } = this.#deps;
     const key = Uint8Array.of(prefix, kind);
     const stored = engine.get(key);
-    if (stored === undefined) return undefined;
-    const payload = openValue(crc32, key, stored);
-    return (payload && numbersIn(payload)?.[0]) ?? 0;
+    return stored && openValue(crc32, key, stored);
+  }
+
+  #putText(kind: number, text: string): Promise<void> {
+    const { commit, crc32 } = this.#deps;
+    const key = Uint8Array.of(prefix, kind);
+    const value = sealValue(crc32, key, new TextEncoder().encode(text));
+    return commit.write({ kind: 'put', key, value }, { sync: true });
   }
 
   #put(key: Uint8Array, numbers: readonly number[], sync: boolean): Promise<void> {
