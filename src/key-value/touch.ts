@@ -6,8 +6,8 @@
  * For a plain value, see core/causality/coordinated-touch.ts. A CRDT gets an update without changes, which must reach a quorum in
  * every region.
  *
- * If the value's old TTL ends while the touch is in flight, another replica may start a new value. The touch then reads the key again to
- * find out which of the two writes has won.
+ * A touch succeeds only if it is stored before the old expiry, so no reader can have found the value expired. It doesn't even start if
+ * too little time is left (core/causality/touch-margin.ts).
  */
 
 import type { ReadOperation, WriteOperation, WriteResult } from '../coordinator/operation.ts';
@@ -19,9 +19,9 @@ import {
   emptyContext,
   hasExpiry,
   hasLiveState,
-  type VersionedRecord,
 } from '../core/causality/record.ts';
 import { touchFingerprint } from '../core/causality/request-memory.ts';
+import { isAboutToExpire } from '../core/causality/touch-margin.ts';
 import type { TouchIntent, UpdateIntent } from '../core/causality/write-intent.ts';
 import {
   crdtTouchLevelOf,
@@ -31,10 +31,10 @@ import {
   responsesNeeded,
   type Strength,
 } from '../core/consistency-level.ts';
-import { exists } from '../core/crdt/fields.ts';
 import { invalid, OperationError } from '../core/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { matchesSum, type RequestSum } from '../core/request-sum.ts';
+import { sleep } from '../env/async.ts';
 import type { TouchResponse } from '../gen/kindred/v1/kv.ts';
 import { isUnseenEverywhere } from './earlier-attempt.ts';
 import { expirySumOf, requestSumOf } from './expiry-sum.ts';
@@ -43,7 +43,6 @@ import type { ClientOperation, OperationDependencies } from './operation.ts';
 import { readStateOf } from './read-response.ts';
 import { requestIdOf } from './request-options.ts';
 import { agreedMicros, expiryFromNow } from './request-time.ts';
-import { readAfterFound } from './write-outcome.ts';
 import { writeReportMessage } from './write-response.ts';
 
 /** The maximum number of attempts when other clients keep deleting and creating the key. */
@@ -102,11 +101,12 @@ export const touch: ClientOperation<'touch'> = {
       deadlineMs: write.deadlineMs,
       span: write.span,
     };
-    for (let attempt = 1; ; attempt++) {
+    for (let conflicts = 0; ; ) {
       const { record } = await coordination
         .read(read)
         .catch((error) => explainQuorum(error, bucket.replication, 'A touch reads a quorum'));
-      const state = readStateOf(record, hasExpiry(record) ? agreedMicros(node) : clusterTime.nowMicros());
+      const nowMicros = hasExpiry(record) ? agreedMicros(node) : clusterTime.nowMicros();
+      const state = readStateOf(record, nowMicros);
       const seen = contextOf(record);
       if (state.kind === 'absent') {
         // This lookup must follow the read, because the first attempt can reach a replica until the value expires.
@@ -122,6 +122,16 @@ export const touch: ClientOperation<'touch'> = {
         const problem = `the key has ${count} concurrent versions, and Touch requires a single version`;
         throw new OperationError({ kind: 'conflict', record, problem });
       }
+      const old =
+        state.kind === 'merged'
+          ? state.state.expiry
+          : { setAt: changedAt(state.version), expiresAt: state.version.expiresAt };
+      const oldEnd = old.expiresAt ?? Number.POSITIVE_INFINITY;
+      if (isAboutToExpire(old, nowMicros)) {
+        // `applied: false` means that the key is absent, so wait until it is. Another write may still extend the value.
+        await waitWithin(write.deadlineMs, Math.ceil((oldEnd - nowMicros) / 1_000), node);
+        continue;
+      }
       let result: WriteResult;
       try {
         // The context orders this touch after the touches that the read found, even on a stale replica.
@@ -130,21 +140,11 @@ export const touch: ClientOperation<'touch'> = {
       } catch (error) {
         const moved = error instanceof OperationError && error.failure.kind === 'conflict';
         // With a context, one more read shows whether the value has changed or has just expired.
-        if (!moved || attempt === (context === undefined ? attemptsMax : 2)) throw error;
+        if (!moved || ++conflicts === (context === undefined ? attemptsMax : 2)) throw error;
         continue;
       }
       if (result.kind === 'forwarded') return run.forwarded(result);
-      const oldEnd = (state.kind === 'merged' ? state.state.expiry : state.version).expiresAt;
-      if (oldEnd !== undefined && oldEnd <= clusterTime.nowMicros()) {
-        const after = await readAfterFound(coordination, { ...read, minContext: result.context });
-        if (after === undefined) throw new OperationError({ kind: 'expired', outcome: 'unknown' });
-        if (!hasSurvived(after.record, oldEnd, expiresAt))
-          return {
-            applied: false,
-            context: tokens.encode(contextOf(after.record), recordKey),
-            report: undefined,
-          };
-      }
+      if (oldEnd <= clusterTime.nowMicros()) throw new OperationError({ kind: 'expired', outcome: 'unknown' });
       return {
         applied: true,
         context: tokens.encode(result.context, recordKey),
@@ -154,21 +154,11 @@ export const touch: ClientOperation<'touch'> = {
   },
 };
 
-/**
- * Returns true if the touch took effect on a value that would have expired at `oldEnd`. A value whose expiry was set before that time
- * comes from a concurrent touch or put, which simply followed this touch.
- */
-function hasSurvived(
-  record: VersionedRecord | undefined,
-  oldEnd: number,
-  expiresAt: number | undefined,
-): boolean {
-  const { versions = [], state } = record ?? {};
-  const expiries = versions
-    .filter(({ value }) => value !== undefined)
-    .map((version) => ({ setAt: changedAt(version), expiresAt: version.expiresAt }));
-  if (state?.fields.some(exists)) expiries.push(state.expiry);
-  return expiries.some((expiry) => expiry.expiresAt === expiresAt || expiry.setAt < oldEnd);
+/** Rejects with OperationError if the deadline would pass first. */
+async function waitWithin(deadlineMs: number, waitMs: number, { env }: OperationDependencies): Promise<void> {
+  if (env.clock.monotonicMs() + waitMs >= deadlineMs)
+    throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
+  await sleep(env.timers, waitMs);
 }
 
 /** Replaces the usual advice to use a weaker level if too few replicas are up for any touch. */

@@ -96,6 +96,8 @@ export interface WriteRules {
   readonly nowMicros: number;
   /** True if no majority backs `nowMicros`. See `ClusterTime`. */
   readonly isTimeInDoubt?: boolean;
+  /** True if every member reads storage format 16. See `ClusterVersion.isUpgraded`. */
+  readonly isUpgraded?: boolean;
   readonly requests?: KeyRequests | undefined;
   /**
    * What the local record includes of the key's other replicas. The default is `asked`.

@@ -1,8 +1,10 @@
 /** Bugs in touches, blind puts and expiry that a program can see. */
 
+import { brokenLifetimes } from './broken-lifetimes.ts';
 import type { BrokenVersion } from './broken-version.ts';
 
 export const brokenExpiry: readonly BrokenVersion[] = [
+  ...brokenLifetimes,
   {
     name: 'touch-copies-value',
     bug: 'A touch writes the old value as a new version, so it conflicts with other writes or undoes them.',

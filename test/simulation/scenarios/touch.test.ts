@@ -45,23 +45,53 @@ async function touchTooSlowly(name: string) {
   return { cluster, add, held, touching };
 }
 
-test.for(['k', 'latest:k'])('a touch of %s is not applied if the counter starts over first', async (name) => {
-  const { cluster, add, held, touching } = await touchTooSlowly(name);
-  cluster.separate(['n1'], ['n2']);
-  expect(await add('n2', 60)).toBe('1');
-  held.release();
-  expect(await touching).toMatchObject({ applied: false, report: undefined });
-  await cluster.heal();
-  await cluster.advance(61_000);
-  expect(await cluster.get('n3', name, at('all'))).toEqual([]);
-});
+const unknown = { detail: { writeOutcome: WriteOutcome.WRITE_OUTCOME_UNKNOWN } };
 
-test('a slow touch is applied if no update has started the counter over', async () => {
+test.for(['k', 'latest:k'])(
+  'a touch of %s has an unknown outcome if the counter starts over first',
+  async (name) => {
+    const { cluster, add, held, touching } = await touchTooSlowly(name);
+    cluster.separate(['n1'], ['n2']);
+    expect(await add('n2', 60)).toBe('1');
+    held.release();
+    await expect(touching).rejects.toMatchObject(unknown);
+    await cluster.heal();
+    expect(await cluster.get('n3', name, at('all'))).toEqual(['1']);
+    await cluster.advance(61_000);
+    expect(await cluster.get('n3', name, at('all'))).toEqual([]);
+  },
+);
+
+test('a touch that finishes after the expiry has an unknown outcome, although it revives the value', async () => {
   const { add, held, touching } = await touchTooSlowly('k');
   held.release();
-  expect((await touching).applied).toBe(true);
+  await expect(touching).rejects.toMatchObject(unknown);
   expect(await add('n2', 60)).toBe('2');
 });
+
+test.for([
+  { seconds: 60, leftMs: 1_200, applied: true },
+  { seconds: 60, leftMs: 800, applied: false },
+  { seconds: 1, leftMs: 400, applied: true },
+  { seconds: 1, leftMs: 150, applied: false },
+])(
+  'a touch with $leftMs ms left of $seconds s returns applied: $applied',
+  async ({ seconds, leftMs, applied }) => {
+    const cluster = await SimulatedCluster.start({ settings });
+    const { keyValue } = cluster.node('n1');
+    await Promise.all([
+      cluster.put('n1', 'value', '1', ttl(seconds)),
+      keyValue.update({ key: keyOf('counter'), changes: increment(), ttl: { seconds } }),
+    ]);
+    await cluster.advance(seconds * 1_000 - leftMs);
+    const touchAndGet = async (name: string) => [
+      (await keyValue.touch({ key: keyOf(name), ...ttl(3_600) })).applied,
+      await cluster.get('n2', name),
+    ];
+    const expected = [applied, applied ? ['1'] : []];
+    expect(await Promise.all(['value', 'counter'].map(touchAndGet))).toEqual([expected, expected]);
+  },
+);
 
 test('under last-write-wins, a touch loses to a concurrent put or delete, but not to an earlier touch', async () => {
   const cluster = await SimulatedCluster.start({ buckets, settings });
@@ -83,7 +113,7 @@ test('under last-write-wins, a touch loses to a concurrent put or delete, but no
 
   for (const [index, via] of ['n1', 'n3', 'n2', 'n1'].entries()) {
     await cluster.node(via).keyValue.touch({ key: keyOf('latest:touch'), ...ttl(10 * (index + 1)) });
-    await cluster.advance(9_000 * (index + 1));
+    await cluster.advance(8_000 * (index + 1));
     expect(await cluster.get('n3', 'latest:touch')).toEqual(['old']);
   }
 });
@@ -96,10 +126,7 @@ test.for(['value', 'counter'])('a retried touch of a %s succeeds only once a quo
   else await keyValue.update({ key, changes: increment(), ttl: { seconds: 60 }, ...at('all') });
   const touch = { key, ...ttl(3_600), options: { requestId: Buffer.alloc(16, 1) } };
   const held = cluster.hold(({ from, call }) => from === 'n1' && call.$case === 'merge');
-  for (const _attempt of [1, 2])
-    await expect(keyValue.touch(touch)).rejects.toMatchObject({
-      detail: { writeOutcome: WriteOutcome.WRITE_OUTCOME_UNKNOWN },
-    });
+  for (const _attempt of [1, 2]) await expect(keyValue.touch(touch)).rejects.toMatchObject(unknown);
   held.release();
   expect((await cluster.node('n2').keyValue.touch(touch)).applied).toBe(true);
   await cluster.kill('n1');
