@@ -220,7 +220,10 @@ export function expiryOf(wire: WireExpiry, bucket: Bucket, nowMicros: number): E
     case 'keepExpiry':
       if (!wire.value)
         throw invalid('keep_expiry', 'must be true if set; omit the field instead of setting it to false');
-      return { kind: 'keep' };
+      return {
+        kind: 'keep',
+        micros: bucket.ttlMs === undefined ? undefined : nowMicros + bucket.ttlMs * 1000,
+      };
     case 'never':
       if (!wire.value)
         throw invalid('never', 'must be true if set; omit the field instead of setting it to false');

@@ -13,10 +13,10 @@
 import type { ReadOperation, WriteOperation, WriteResult } from '../coordinator/operation.ts';
 import { contextOfReplayedTouch } from '../core/causality/coordinated-touch.ts';
 import {
-  changedAt,
   contextAfterWrite,
   contextOf,
   emptyContext,
+  expirySetAt,
   hasExpiry,
   hasLiveState,
 } from '../core/causality/record.ts';
@@ -125,7 +125,7 @@ export const touch: ClientOperation<'touch'> = {
       const old =
         state.kind === 'merged'
           ? state.state.expiry
-          : { setAt: changedAt(state.version), expiresAt: state.version.expiresAt };
+          : { setAt: expirySetAt(state.version), expiresAt: state.version.expiresAt };
       const oldEnd = old.expiresAt ?? Number.POSITIVE_INFINITY;
       if (isAboutToExpire(old, nowMicros)) {
         // `applied: false` means that the key is absent, so wait until it is. Another write may still extend the value.
@@ -144,7 +144,8 @@ export const touch: ClientOperation<'touch'> = {
         continue;
       }
       if (result.kind === 'forwarded') return run.forwarded(result);
-      if (oldEnd <= clusterTime.nowMicros()) throw new OperationError({ kind: 'expired', outcome: 'unknown' });
+      if (oldEnd <= clusterTime.nowMicros())
+        throw new OperationError({ kind: 'expired', outcome: 'unknown' });
       return {
         applied: true,
         context: tokens.encode(result.context, recordKey),

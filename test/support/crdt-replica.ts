@@ -18,6 +18,7 @@ export const plainUpdate = {
 
 export class CrdtReplica {
   record: Held;
+  isUpgraded = true;
   readonly number: number;
   readonly skew: number;
   readonly policy: ConflictPolicy;
@@ -49,15 +50,18 @@ export class CrdtReplica {
         membersMax: 100,
         peers: hasQuorum ? 'quorum' : 'unread',
         needsMajority: true,
+        isUpgraded: this.isUpgraded,
       });
       if (decision.kind === 'write') {
         this.record = decision.record;
         peer?.take(decision.record);
         return;
       }
+      if (decision.kind === 'rejected' && hasQuorum)
+        throw new Error(`the write was rejected: ${decision.why}`);
       this.take(peer?.record);
     }
-    throw new Error('the write was rejected after the replica had caught up');
+    throw new Error('the write was replayed');
   }
 }
 

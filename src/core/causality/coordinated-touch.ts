@@ -89,7 +89,10 @@ export function contextOfReplayedTouch(
   sent: CausalContext,
 ): CausalContext {
   const current = contextOf(record);
-  const isLatest = record?.versions.every(({ touch }) => touch !== undefined && sameDot(touch.dot, dot));
+  // A version that has kept its expiry may have inherited the touch from the value that it replaced.
+  const isLatest = record?.versions.every(
+    ({ touch, lifetime }) => touch !== undefined && sameDot(touch.dot, dot) && lifetime === undefined,
+  );
   if (isLatest === true && record?.state === undefined) return current;
   // A context has room for one individual dot per actor, and that of the value matters more.
   return sent.dots.length > 0 && !record?.versions.some((copy) => sameDot(copy.dot, dot))

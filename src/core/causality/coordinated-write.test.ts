@@ -197,7 +197,6 @@ test.for<[string, (number | undefined)[], number | undefined]>([
   ['one', [2000], 2000],
   ['the latest of several', [2000, 3000], 3000],
   ['never, if one never expires', [2000, undefined], undefined],
-  ['ignores an expired version', [now], undefined],
   ['the latest among the live versions', [now - 1, 2000], 2000],
 ])('keeping the expiry: %s', ([, expiries, expected]) => {
   const versions = expiries.map(
@@ -208,11 +207,7 @@ test.for<[string, (number | undefined)[], number | undefined]>([
   expect(written(decision).expiresAt).toBe(expected);
 });
 
-test('keeping the expiry ignores tombstones and versions that are not superseded', () => {
-  const keep = { intent: { expiry: { kind: 'keep' } } } satisfies Setting;
-  const deleted = record('b1', 'b1', { expiresAt: 2000, value: undefined });
-  expect(written(decide(deleted, blind('overwrite'), keep)).expiresAt).toBeUndefined();
-  expect(written(decide(record('b1', 'b1', { expiresAt: 2000 }), seen(''), keep)).expiresAt).toBeUndefined();
+test('a put stores its expiration time', () => {
   const at = { intent: { expiry: { kind: 'at', micros: 77 } } } satisfies Setting;
   expect(written(decide(undefined, blind('overwrite'), at)).expiresAt).toBe(77);
 });

@@ -4,7 +4,8 @@
  *
  * Reclaiming doesn't change what a later merge reads, even if the other record has a touch. A touched plain version carries its value
  * and wins the merge (record.ts). A touched CRDT keeps its contents (`mergeReclaimed`), but it may lack some of this record's updates.
- * A quorum must therefore confirm that a CRDT has no further touch.
+ * A version that has kept an expiry may get the touch of the one that it replaced, without a value. For those two, a quorum must therefore
+ * confirm that there is no further touch.
  */
 
 import { exists } from '../crdt/fields.ts';

@@ -25,6 +25,10 @@
  *     8   u32 checksum of the expiry option
  *     16  a touch: its dot, encoded like that of the version, and varint written-at
  *     32  16 bytes request ID of the touch
+ *
+ * Storage format 16 adds one more:
+ *
+ *     64  the start of a kept lifetime: its dot, encoded like that of the version, and varint written-at
  */
 
 import {
@@ -75,6 +79,7 @@ export const flagExpiry = 4;
 export const flagExpirySum = 8;
 export const flagTouch = 16;
 export const flagTouchId = 32;
+export const flagLifetime = 64;
 
 /** A sanity limit for the decoder. No record within the size limit can have this many versions. */
 const versionsMax = 100_000;
@@ -156,7 +161,8 @@ function lengthOf({ clock, versions }: VersionedRecord, openLength: number): num
     if (version.expiresAt !== undefined) length += varintLength(version.expiresAt);
     if (version.value !== undefined) length += varintLength(version.value.length) + version.value.length;
     if (version.expirySum !== undefined) length += expirySumLength;
-    const { touch } = version;
+    const { touch, lifetime } = version;
+    if (lifetime !== undefined) length += dotLength(clock, lifetime.dot) + varintLength(lifetime.writtenAt);
     if (touch !== undefined)
       length += dotLength(clock, touch.dot) + varintLength(touch.writtenAt) + (touch.requestId?.length ?? 0);
   }
@@ -204,7 +210,7 @@ function writeDot(writer: ByteWriter, clock: VectorClock, dot: Dot): void {
 }
 
 function writeVersion(writer: ByteWriter, clock: VectorClock, version: Version): void {
-  const { value, requestId, expiresAt, expirySum, touch } = version;
+  const { value, requestId, expiresAt, expirySum, touch, lifetime } = version;
   writeDot(writer, clock, version.dot);
   writer.u8(
     (value === undefined ? flagDeletion : 0) |
@@ -212,7 +218,8 @@ function writeVersion(writer: ByteWriter, clock: VectorClock, version: Version):
       (expiresAt === undefined ? 0 : flagExpiry) |
       (expirySum === undefined ? 0 : flagExpirySum) |
       (touch === undefined ? 0 : flagTouch) |
-      (touch?.requestId === undefined ? 0 : flagTouchId),
+      (touch?.requestId === undefined ? 0 : flagTouchId) |
+      (lifetime === undefined ? 0 : flagLifetime),
   );
   writer.varint(version.clock.length);
   for (const entry of version.clock) {
@@ -228,6 +235,10 @@ function writeVersion(writer: ByteWriter, clock: VectorClock, version: Version):
     writer.varint(touch.writtenAt);
     if (touch.requestId !== undefined) writer.raw(touch.requestId);
   }
+  if (lifetime !== undefined) {
+    writeDot(writer, clock, lifetime.dot);
+    writer.varint(lifetime.writtenAt);
+  }
   if (value !== undefined) {
     writer.varint(value.length);
     writer.raw(value);
@@ -237,7 +248,7 @@ function writeVersion(writer: ByteWriter, clock: VectorClock, version: Version):
 function readVersion(reader: ByteReader, clock: VectorClock, hasClosed: boolean): Version {
   const dot = hasClosed ? readDot(reader, clock) : readEntry(reader, clock);
   const flags = reader.u8();
-  if (flags >= 2 * flagTouchId || (flags & (flagTouch | flagTouchId)) === flagTouchId)
+  if (flags >= 2 * flagLifetime || (flags & (flagTouch | flagTouchId)) === flagTouchId)
     throw new MalformedError(`invalid version flags ${flags}`);
   const seen = readVersionClock(reader, clock);
   const writtenAt = reader.varint();
@@ -245,8 +256,10 @@ function readVersion(reader: ByteReader, clock: VectorClock, hasClosed: boolean)
   const expiresAt = flags & flagExpiry ? reader.varint() : undefined;
   const expirySum = flags & flagExpirySum ? reader.u32() : undefined;
   const touch = flags & flagTouch ? readTouch(reader, clock, flags) : undefined;
+  const lifetime =
+    flags & flagLifetime ? { dot: readDot(reader, clock), writtenAt: reader.varint() } : undefined;
   const value = flags & flagDeletion ? undefined : reader.view(reader.varint());
-  return { dot, clock: seen, value, writtenAt, expiresAt, requestId, expirySum, touch };
+  return { dot, clock: seen, value, writtenAt, expiresAt, requestId, expirySum, touch, lifetime };
 }
 
 function readTouch(reader: ByteReader, clock: VectorClock, flags: number): Touch {

@@ -10,6 +10,7 @@ import {
   flagDeletion,
   flagExpiry,
   flagExpirySum,
+  flagLifetime,
   flagRequestId,
   flagTouch,
   flagTouchId,
@@ -82,8 +83,12 @@ export function deathOfEncoded(bytes: Uint8Array): Death | undefined {
     if (flags & flagExpirySum) reader.skip(expirySumLength);
     if (flags & flagTouch) {
       skipDot(reader, clock);
-      writtenAt = reader.varint();
+      writtenAt = Math.max(writtenAt, reader.varint());
       if (flags & flagTouchId) reader.skip(requestIdLength);
+    }
+    if (flags & flagLifetime) {
+      skipDot(reader, clock);
+      reader.varint();
     }
     if (!isDeletion) reader.skip(reader.varint());
     death = laterDeath(death, deathOfVersion(writtenAt, isDeletion ? undefined : expiresAt));

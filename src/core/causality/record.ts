@@ -51,15 +51,17 @@ export interface Version {
   readonly requestId: Uint8Array | undefined;
   /** The checksum of the option that set `expiresAt`, which a retry must match. See `request-sum.ts`. */
   readonly expirySum?: number | undefined;
-  /** The latest touch. If there is one, it has set `expiresAt` and `expirySum`. */
+  /** The latest touch of the version's lifetime. If there is one, it has set `expiresAt` and `expirySum`. */
   readonly touch?: Touch | undefined;
+  /** The put that started the lifetime, if this version has kept an expiry (kept-expiry.ts). Any other version starts its own. */
+  readonly lifetime?: Pick<Version, 'dot' | 'writtenAt'> | undefined;
 }
 
-/** A change of a version's expiry. Whatever replaces the version also replaces its touch. */
+/** A change of a lifetime's expiry. A write that starts another lifetime replaces the touch along with the version. */
 export interface Touch {
   /** Advances the record's clock, so that watches and `min_context` notice the touch. */
   readonly dot: Dot;
-  /** The hybrid timestamp. It orders only the touches of one version. */
+  /** The hybrid timestamp. It orders only the touches of one lifetime. */
   readonly writtenAt: number;
   readonly requestId: Uint8Array | undefined;
 }
@@ -82,14 +84,33 @@ export function mergeRecords(
   if (a === b) return a;
   if (policy !== 'last-write-wins' && isSuccessor(b, a)) return b;
   const clock = joinClocks(a.clock, b.clock);
-  const versions =
-    policy === 'last-write-wins' ? lastWritten([...a.versions, ...b.versions]) : survivors(a, b);
+  const kept = policy === 'last-write-wins' ? lastWritten([...a.versions, ...b.versions]) : survivors(a, b);
+  const versions = withTouchesOf(withTouchesOf(kept, a.versions), b.versions);
   // Fast path: most records have no CRDT state.
   const hasState = a.state !== undefined || b.state !== undefined;
   const state = hasState ? mergeStates(a.state, b.state, { a: a.clock, b: b.clock }) : undefined;
   if (clock === a.clock && state === a.state && sameVersions(versions, a.versions)) return a;
   if (sameClock(clock, b.clock) && state === b.state && sameVersions(versions, b.versions)) return b;
   return withState({ clock, versions: withoutClosed(versions, clock) }, state);
+}
+
+/** Gives each version the latest touch of its lifetime among `others`, which include the versions that a merge drops. */
+function withTouchesOf(versions: readonly Version[], others: readonly Version[]): readonly Version[] {
+  let touched = versions;
+  for (let i = 0; i < others.length; i++) {
+    const other = others[i] as Version;
+    if (other.touch !== undefined) touched = withTouchOf(touched, other);
+  }
+  return touched;
+}
+
+function withTouchOf(versions: readonly Version[], other: Version): readonly Version[] {
+  const { touch, expiresAt, expirySum, lifetime = other } = other;
+  return versions.map((version) =>
+    sameDot((version.lifetime ?? version).dot, lifetime.dot) && compareTouches(other, version) > 0
+      ? { ...version, touch, expiresAt, expirySum }
+      : version,
+  );
 }
 
 /**
@@ -159,7 +180,7 @@ export function compareWritten(a: Version | Touch, b: Version | Touch): number {
 }
 
 /**
- * Like `compareWritten`, but also orders two copies of one version. A copy from a backup has no `expirySum`.
+ * Like `compareWritten`, but also orders two copies of one version. A copy from a backup has no `expirySum` or `lifetime`.
  * The touches come first, so that a touch restores the value on a replica that had missed the touch and reclaimed the value.
  */
 function compareCopies(a: Version, b: Version): number {
@@ -169,7 +190,8 @@ function compareCopies(a: Version, b: Version): number {
     // An export may have omitted the touch.
     expiryOf(a) - expiryOf(b) ||
     Number(isReclaimed(a)) - Number(isReclaimed(b)) ||
-    (a.expirySum ?? -1) - (b.expirySum ?? -1)
+    (a.expirySum ?? -1) - (b.expirySum ?? -1) ||
+    Number(a.lifetime !== undefined) - Number(b.lifetime !== undefined)
   );
 }
 
@@ -179,7 +201,12 @@ function compareTouches({ touch: a }: Version, { touch: b }: Version): number {
 
 /** Returns the hybrid timestamp of the version's write or latest touch. */
 export function changedAt(version: Version): number {
-  return (version.touch ?? version).writtenAt;
+  return Math.max(version.writtenAt, version.touch?.writtenAt ?? 0);
+}
+
+/** Returns the hybrid timestamp of the put or touch that has set the version's expiry. */
+export function expirySetAt(version: Version): number {
+  return (version.touch ?? version.lifetime ?? version).writtenAt;
 }
 
 export function versionOfRequest(record: VersionedRecord, requestId: Uint8Array): Version | undefined {
@@ -204,7 +231,7 @@ export function distinctVersions({ versions }: Pick<VersionedRecord, 'versions'>
   );
 }
 
-function expiryOf({ expiresAt }: Version): number {
+export function expiryOf({ expiresAt }: Version): number {
   return expiresAt ?? Number.MAX_SAFE_INTEGER;
 }
 

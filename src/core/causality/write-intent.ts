@@ -12,13 +12,13 @@ export type Causality =
   | { readonly kind: 'blind'; readonly mode: BlindWrite };
 
 /**
- * `keep` uses the latest expiry among the versions that the write supersedes. `mayBeKept` marks a time that the writer may have copied
- * from its read. Such a time doesn't undo a touch that has extended the value since that read.
+ * `keep` takes the expiry of the key's value (kept-expiry.ts), and its `micros` come from the bucket's default TTL. `mayBeKept`
+ * marks a time that the writer may have copied from its read. Such a time doesn't undo a touch that has extended the value since.
  */
 export type Expiry =
   | { readonly kind: 'at'; readonly micros: number; readonly mayBeKept?: boolean }
   | { readonly kind: 'never' }
-  | { readonly kind: 'keep' };
+  | { readonly kind: 'keep'; readonly micros?: number | undefined };
 
 /** A put or delete. */
 export interface WriteIntent {

@@ -10,7 +10,7 @@
 
 import type { NodeContext } from '../../context/node-context.ts';
 import { equalBytes } from '../../core/bytes.ts';
-import type { HybridClock, OwnReplica } from '../../core/causality/clocks.ts';
+import type { HybridClock } from '../../core/causality/clocks.ts';
 import { exceedsBounds } from '../../core/causality/coordinated-write.ts';
 import { mergeRecords, type VersionedRecord } from '../../core/causality/record.ts';
 import { decodeRecord, encodedLength, encodeRecord } from '../../core/causality/record-codec.ts';
@@ -21,14 +21,14 @@ import type { Bucket } from '../../core/layout/bucket.ts';
 import { crc32 } from '../../env/crc32.ts';
 import type { Peers } from '../../membership/peers.ts';
 import type { HintedWrite } from '../../replica/core/write-outcome.ts';
-import type { ReplicaOptions } from '../../replica/replica.ts';
+import type { Identity, ReplicaOptions } from '../../replica/replica.ts';
 import { EngineError } from '../../storage/engine.ts';
 import type { HintOutcome, HintStore } from '../../storage/stores/hint-store.ts';
 import { isLeaving, isResident } from '../core/hint.ts';
 
 export interface HintedWriterDependencies extends Pick<NodeContext, 'env' | 'clusterTime' | 'layout'> {
   readonly hints: HintStore;
-  readonly identity: OwnReplica & { readonly epochsLeft: number; ensureEpochs(): Promise<void> };
+  readonly identity: Omit<Identity, 'markBufferedDots'>;
   readonly clock: HybridClock;
   readonly peers: Peers;
 }
@@ -87,6 +87,7 @@ export class HintedWriter {
         },
         nowMicros: this.#deps.clusterTime.nowMicros(),
         tick: (after) => clock.tick(after),
+        isUpgraded: identity.isUpgraded,
         peers: 'unreachable',
         membersMax: this.#options.membersMax,
       });

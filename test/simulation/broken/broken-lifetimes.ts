@@ -17,4 +17,17 @@ export const brokenLifetimes: readonly BrokenVersion[] = [
     caughtBy: 'test/simulation/scenarios/touch.test.ts',
     patches: [{ file: 'src/key-value/touch.ts', was: 'oldEnd <= clusterTime.nowMicros()', becomes: 'false' }],
   },
+  {
+    name: 'kept-expiry-starts-a-lifetime',
+    bug: 'A put that keeps the expiry copies only the time, so it undoes a touch that overlaps it.',
+    repeats: 'Release 0.8.0',
+    caughtBy: 'test/simulation/scenarios/expiry-merges.test.ts',
+    patches: [
+      {
+        file: 'src/core/causality/kept-expiry.ts',
+        was: 'isUpgraded !== true && kept.lifetime === undefined',
+        becomes: 'true',
+      },
+    ],
+  },
 ];

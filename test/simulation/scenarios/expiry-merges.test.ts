@@ -72,7 +72,7 @@ test.for([
 });
 
 test.for(['siblings', 'last-write-wins'] as const)(
-  'a touch that overlaps the put of an update is lost under %s',
+  'a touch that overlaps the put of an update applies to the new value under %s',
   async (policy) => {
     const store = await start(policy);
     const { cluster } = store;
@@ -89,6 +89,6 @@ test.for(['siblings', 'last-write-wins'] as const)(
     held.release();
     await writing;
     await cluster.advance(61_000);
-    expect(await store.get('cart')).toEqual([]);
+    expect(await store.get('cart')).toEqual(['new']);
   },
 );
