@@ -53,6 +53,8 @@ import type { PendingChange, RecordCache, RecordPlace } from './record-cache.ts'
 
 /** This store's replica ID and epochs. */
 export interface Identity extends OwnReplica {
+  /** See `ClusterVersion.isUpgraded`. */
+  readonly isUpgraded: boolean;
   /** The number of times that `nextEpoch` can still be called. */
   readonly epochsLeft: number;
   /** Resolves when an epoch is available, although another waiter may take it first. */
@@ -423,6 +425,7 @@ export class Replica {
   ): WriteDecision {
     const local = from ?? held?.record;
     const rules: UpdateRules = {
+      isUpgraded: this.#deps.identity.isUpgraded,
       bucket: key.bucket,
       own,
       nowMicros: this.#deps.clusterMicros(),

@@ -16,12 +16,12 @@ import {
   type VectorClock,
 } from './clocks.ts';
 import { hasClosed } from './closed-epochs.ts';
+import { withKeptExpiry } from './kept-expiry.ts';
 import { mustRead } from './read-first.ts';
 import {
   addVersion,
   type CausalContext,
   changedAt,
-  clockReaches,
   closureOf,
   contextAfterWrite,
   contextCovers,
@@ -40,8 +40,6 @@ import {
 import { contextBytesMax, contextLength } from './record-codec.ts';
 import { hasSeenRequest } from './request-memory.ts';
 import type { Causality, WriteDecision, WriteIntent, WriteRules } from './write-intent.ts';
-
-const noVersions: readonly Version[] = [];
 
 export function decideWrite(
   local: VersionedRecord | undefined,
@@ -84,23 +82,20 @@ export function decideWrite(
     ? backdated(seen, held, intent, rules)
     : rules.tick(latestWrittenAt(seen, local));
   if (writtenAt > (intent.startByMicros ?? writtenAt)) return { kind: 'rejected', why: 'late' };
-  const storesSum = intent.expiry.kind !== 'never';
-  // A replica that lacks what the client has read may hold an older value, whose expiry is obsolete.
-  const inherits = intent.inheritsExpiry === true && clockReaches(known, seen);
-  const inherited = inherits ? valuesToInherit(held, hasSeen, rules.nowMicros) : noVersions;
-  const version: Version = {
+  const { expiry } = intent;
+  const own: Version = {
     dot,
     clock: seen.clock,
     value,
     writtenAt,
-    expiresAt:
-      inherited.length > 0
-        ? latestExpiry(inherited)
-        : expiresAt(intent, lastWriteWins ? held : superseded, hasSeen, rules.nowMicros),
+    expiresAt: expiry.kind === 'never' ? undefined : expiry.micros,
     requestId,
-    expirySum: storesSum ? intent.expirySum : undefined,
+    expirySum: expiry.kind === 'never' ? undefined : intent.expirySum,
     touch: undefined,
+    lifetime: undefined,
   };
+  const version = withKeptExpiry(own, intent, local, seen, rules);
+  if (typeof version === 'string') return { kind: 'rejected', why: version };
   const record = addVersion(local, version, superseded, rules.bucket.conflictPolicy);
   const state =
     local?.state &&
@@ -233,42 +228,6 @@ export function withKnownEpochs(seen: CausalContext, known: VectorClock): Causal
 export function latestWrittenAt(seen: CausalContext, local: VersionedRecord | undefined): number {
   let latest = Math.max(seen.writtenAt, local?.state?.changedAt ?? 0);
   for (const version of local?.versions ?? []) latest = Math.max(latest, changedAt(version));
-  return latest;
-}
-
-/** Returns the live values, and those that a touch has ended since the client read them. */
-function valuesToInherit(
-  held: readonly Version[],
-  hasSeen: (dot: Dot) => boolean,
-  nowMicros: number,
-): readonly Version[] {
-  const isTouchedSince = ({ dot, touch }: Version): boolean =>
-    touch !== undefined && hasSeen(dot) && !hasSeen(touch.dot);
-  return held.filter((version) => isLive(version, nowMicros) || isTouchedSince(version));
-}
-
-function latestExpiry(versions: readonly Version[]): number | undefined {
-  const latest = Math.max(...versions.map((version) => version.expiresAt ?? Number.POSITIVE_INFINITY));
-  return Number.isFinite(latest) ? latest : undefined;
-}
-
-function expiresAt(
-  { expiry }: WriteIntent,
-  superseded: readonly Version[],
-  hasSeen: (dot: Dot) => boolean,
-  nowMicros: number,
-): number | undefined {
-  if (expiry.kind === 'never') return undefined;
-  let latest = expiry.kind === 'at' ? expiry.micros : undefined;
-  for (const version of superseded) {
-    const { touch } = version;
-    const isKept =
-      expiry.kind === 'keep' || (expiry.mayBeKept === true && touch !== undefined && !hasSeen(touch.dot));
-    // Don't inherit the expiry of an expired version, because the new value would expire immediately.
-    if (!isKept || !isLive(version, nowMicros)) continue;
-    if (version.expiresAt === undefined) return undefined;
-    if (latest === undefined || version.expiresAt > latest) latest = version.expiresAt;
-  }
   return latest;
 }
 

@@ -183,7 +183,7 @@ export function expiresAt(
     case 'at':
       return expiry.micros;
     case 'keep':
-      return state.value === undefined ? undefined : state.expiresAt;
+      return state.value === undefined ? expiry.micros : state.expiresAt;
   }
 }
 
