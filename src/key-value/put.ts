@@ -3,6 +3,7 @@ import { expirySumOf } from './expiry-sum.ts';
 import { requireNoCondition } from './linearizable/linearizable-options.ts';
 import { putLinearizable } from './linearizable/linearizable-writes.ts';
 import type { ClientOperation } from './operation.ts';
+import { effectiveExpiry } from './put-expiry.ts';
 import { causalityOf, keepsLaterOf, requestIdOf } from './request-options.ts';
 import { expiryFromNow } from './request-time.ts';
 import { checkValue, encodeValue } from './stored-value.ts';
@@ -22,15 +23,16 @@ export const put: ClientOperation<'put'> = {
     if (bucket.conflictPolicy === 'linearizable') return await putLinearizable(request, value, key, run);
     requireNoCondition(request);
     const causality = causalityOf(request.causality, bucket, recordKey, node.tokens);
-    const expiry = expiryFromNow(request.expiry, bucket, node);
-    const mayBeKept = causality.kind === 'context' && request.expiry?.$case === 'expireTime';
+    const asked = effectiveExpiry(request, bucket);
+    const expiry = expiryFromNow(asked.expiry, bucket, node);
+    const mayBeKept = causality.kind === 'context' && asked.expiry?.$case === 'expireTime';
     const requestId = requestIdOf(options?.requestId, 'options.request_id');
     const intent = {
       kind: 'write',
       value: encodeValue(value),
       causality,
       expiry: mayBeKept ? { ...expiry, mayBeKept } : expiry,
-      inheritsExpiry: request.inheritsExpiry,
+      inheritsExpiry: asked.inheritsExpiry,
       requestId,
       expirySum: requestId && expirySumOf(request.expiry),
       isRetry: requestId !== undefined && (options?.retry === true || run.how.isRetry),

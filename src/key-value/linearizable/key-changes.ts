@@ -12,9 +12,9 @@ import {
 import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import type { TotalRejection } from '../../core/linearizable/running-totals.ts';
 import { shownRecord } from '../../core/linearizable/shown-record.ts';
-import type { PutRequest } from '../../gen/kindred/v1/kv.ts';
 import type { ChangedValue } from '../../linearizable/core/key-request.ts';
 import type { OperationDependencies } from '../operation.ts';
+import { effectiveExpiry, type PutExpiry } from '../put-expiry.ts';
 import type { WireExpiry } from '../request-options.ts';
 import { expiresAt } from './linearizable-options.ts';
 
@@ -48,12 +48,13 @@ export function replaceRejection(
 export function putValue(
   state: LinearizableRecord,
   content: Uint8Array,
-  request: Pick<PutRequest, 'expiry' | 'inheritsExpiry'>,
+  request: PutExpiry,
   bucket: Bucket,
   nowMicros: number,
 ): ChangedValue {
-  const inherits = request.inheritsExpiry === true && state.value !== undefined;
-  const expiry: WireExpiry = inherits ? { $case: 'keepExpiry', value: true } : request.expiry;
+  const asked = effectiveExpiry(request, bucket);
+  const inherits = asked.inheritsExpiry === true && state.value !== undefined;
+  const expiry: WireExpiry = inherits ? { $case: 'keepExpiry', value: true } : asked.expiry;
   // An attached value expires with its lease, so keeping the expiry keeps the attachment.
   const lease = expiry?.$case === 'keepExpiry' ? state.lease : undefined;
   return { value: content, expiresAt: expiresAt(expiry, bucket, state, nowMicros), lease };
