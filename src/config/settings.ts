@@ -728,10 +728,10 @@ export const settings = z.strictObject({
      */
     rebuild_interval_ms: integer(1000, 400 * dayMs).default(7 * dayMs),
     /**
-     * Whether reads avoid relying on a new store until it has synced with the other replicas. The store rejects reads of multi-region
+     * Whether quorums avoid relying on a new store until it has synced with the other replicas. The store rejects reads of multi-region
      * buckets, also in a new cluster of which only one region has started. In other buckets, a store that replaces a lost one
-     * counts toward a read quorum only if all replicas respond. Disable it to serve reads while a replica is down, and enable it again
-     * afterward, because those reads can miss acknowledged writes. Disabling it also lets any region found a new cluster alone.
+     * counts toward a quorum only if all replicas respond. Disable it to serve reads and writes while a replica is down, and enable it again
+     * afterward, because those calls can miss acknowledged writes. Disabling it also lets any region found a new cluster alone.
      */
     sync_empty_store: z.boolean().default(true),
   }),
@@ -763,8 +763,8 @@ export const settings = z.strictObject({
   clock: section({
     /**
      * How far a peer's clock can be ahead of this node's clock. Beyond this limit, the node reports the skew and doesn't advance its
-     * own clock to match. If clocks differ by more and no majority can decide between them, calls that depend on a TTL fail. In a
-     * cluster of one or two machines, each node uses its own clock instead.
+     * own clock to match. If clocks differ by more and no majority can decide between them, as with two machines, calls
+     * that depend on a TTL fail.
      */
     ahead_ms_max: integer(1, hourMs).default(10_000),
   }),

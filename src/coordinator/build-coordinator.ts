@@ -56,6 +56,7 @@ export function buildCoordinator(
       layout,
       clientOf: replicaClients(layout, local, (peer) => peers.link(peer)),
       replica: node.replica,
+      storeState,
       hints,
       batches: replicaBatches({
         self,
@@ -78,6 +79,6 @@ export function buildCoordinator(
     { ...node.config.reads, repairsMax },
   );
   const repairLater = coordinator.repairLater.bind(coordinator);
-  const relay = new RegionRelay({ clock: env.clock, layout, records, peers, hints, repairLater });
+  const relay = new RegionRelay({ clock: env.clock, layout, records, peers, hints, storeState, repairLater });
   return { local, coordinator, relay, batchCalls };
 }

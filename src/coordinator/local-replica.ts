@@ -90,7 +90,7 @@ export class LocalReplica implements ReplicaClient {
     done: (response: MergeResponse) => void,
     mapVersion: number,
   ): void {
-    const { records, layout, onUnexpected } = this.#deps;
+    const { records, layout, storeState, onUnexpected } = this.#deps;
     if (mapVersion !== layout.serving) {
       done(wrongLayout);
       return;
@@ -110,7 +110,9 @@ export class LocalReplica implements ReplicaClient {
       .merge(recordKey, record, { sync, restoreCorrupt: origin === 'restore', mapVersion })
       .then(
         (merged): MergeResponse =>
-          merged.kind === 'merged' ? merged : { kind: 'failed', reason: 'record-corrupt' },
+          merged.kind === 'merged'
+            ? withState(merged, storeState.ofKey(recordKey))
+            : { kind: 'failed', reason: 'record-corrupt' },
         (error: unknown): MergeResponse => {
           if (error instanceof MalformedError) return { kind: 'failed', reason: 'rejected' };
           if (error instanceof WrongLayoutError) return wrongLayout;

@@ -116,12 +116,10 @@ export class PeerReplica implements ReplicaClient {
       const reply = typedOutcome('merge', outcome);
       if (reply.kind !== 'reply') return done(failureOf(reply));
       const { changed, synced, record: held, outranked } = reply.value;
-      if (outranked === true) return done({ kind: 'merged', changed, synced, isOutranked: true });
-      return done(
-        held === undefined
-          ? { kind: 'merged', changed, synced }
-          : { kind: 'merged', changed, synced, withoutReplaced: held },
-      );
+      let response: MergeResponse = { kind: 'merged', changed, synced };
+      if (outranked === true) response = { ...response, isOutranked: true };
+      else if (held !== undefined) response = { ...response, withoutReplaced: held };
+      return done(withState(response, stateIn(reply.value)));
     };
     this.#link.call({ $case: 'merge', value }, timeoutMs, responded, mapVersion);
   }

@@ -39,9 +39,6 @@ export interface ReadCoordinatorDependencies extends CoordinatorParts {
 
 export type ReadCoordinatorOptions = Config['reads'];
 
-/** Whether a read counts only complete stores, also those that are syncing, or even those that may have lost writes. */
-type CountedStores = 'complete' | 'syncing' | 'any';
-
 /** The timeout for the local replica, which responds synchronously. */
 const localMs = 1;
 /** The hedging delay while the replicas' usual latency is unknown. Other regions need longer. */
@@ -169,13 +166,12 @@ export class ReadCoordinator {
     operation: Pick<ReadOperation, 'bucket' | 'recordKey' | 'deadlineMs' | 'minContext'>,
     placed: Placed,
     levels: readonly (readonly ResponseGroup[])[],
-    stores: CountedStores,
   ): Promise<ReadRunResult> {
     const attempts = levels.map((groups) => ({ groups, blockingRepair: false }));
     const { lists, self } = this.#deps;
     // The first candidate sends its record, and the others only their digests.
     const candidates = [self, ...lists.up(placed.replicas).filter((node) => node !== self)];
-    return this.#run(operation, placed, candidates, attempts, stores);
+    return this.#run(operation, placed, candidates, attempts, true);
   }
 
   async findWrite(operation: ReadOperation, requestId: Uint8Array): Promise<WriteOutcomeResult> {
@@ -215,7 +211,7 @@ export class ReadCoordinator {
     { mapVersion, regionOf }: Placed,
     candidates: readonly NodeId[],
     attempts: readonly ReadAttempt[],
-    forWrite?: CountedStores,
+    forWrite = false,
   ): Promise<ReadRunResult> {
     const hedgeAfterMs = this.#hedgeAfterMs(candidates, attempts[0] as ReadAttempt, regionOf !== undefined);
     return new Promise((resolve) => {
@@ -226,14 +222,12 @@ export class ReadCoordinator {
         candidates,
         // This read only detects corruption. A later repair restores the record from a fresh read of the other replicas.
         restoreFrom: undefined,
-        includeSyncing: forWrite === 'syncing' || forWrite === 'any',
-        trustsAll: forWrite === 'any',
         attempts,
         minContext: operation.minContext,
         deadlineMs: operation.deadlineMs,
         // A write succeeds with any replicas that meet its level, so its read must not depend on particular ones.
         hedgeAfterMs: forWrite ? (hedgeAfterMs ?? this.#options.hedgeMsMin) : hedgeAfterMs,
-        hedgesAll: forWrite !== undefined,
+        hedgesAll: forWrite,
       };
       new ReadRun(this.#runDeps, options, resolve).start();
     });

@@ -44,8 +44,6 @@ export interface ReadRunOptions {
   readonly restoreFrom: readonly ResponseGroup[] | undefined;
   /** If true, stores that are still syncing respond too. See `fullRestoreGroupsOf`. */
   readonly includeSyncing?: boolean;
-  /** If true, the response of a store that may have lost writes counts like any other. */
-  readonly trustsAll?: boolean;
   /** The levels to try, in order. The read uses the first level that the responses satisfy. */
   readonly attempts: readonly ReadAttempt[];
   readonly minContext: CausalContext | undefined;
@@ -198,8 +196,7 @@ export class ReadRun {
 
   #responded(node: NodeId, response: ReplicaReadResponse): void {
     if (this.#finished) return;
-    if (response.kind !== 'failed' && response.state === 'rebuilding' && this.#options.trustsAll !== true)
-      this.#core.distrust(node);
+    if (response.kind !== 'failed' && response.state === 'rebuilding') this.#core.distrust(node);
     switch (response.kind) {
       case 'record':
         this.#record(node, response);

@@ -184,7 +184,7 @@ function replicate(
   return new Promise((resolve, reject) => {
     const missed = (replica: NodeId): void => hints.missed(replica, { recordKey, bucket }, bytes, sync);
     const responded = (replica: NodeId, response: MergeResponse): void => {
-      if (response.kind === 'merged') core.acknowledged(replica, response.synced);
+      if (response.kind === 'merged') core.acknowledged(replica, response.synced, response.state);
       else {
         const { reason } = response;
         if (reason === 'wrong-layout') resolve('misplaced');

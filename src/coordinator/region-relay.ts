@@ -12,12 +12,14 @@ import { MalformedError } from '../core/binary.ts';
 import { copyBytes } from '../core/byte-slab.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
+import { isReliable, type PartitionStates } from '../core/partition-state.ts';
 import type { Clock } from '../env/env.ts';
 import { Origin, type RelayedCopy, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import type { Peers } from '../membership/peers.ts';
 import { type Span, traceDiskWrite } from '../observe/tracing/span.ts';
 import { type CallOf, type ReplyBody, replicaError } from '../peer-link/peer-calls.ts';
 import type { CallContext, PeerCallHandlers, PeerResponse } from '../peer-link/served-calls.ts';
+import { stateFields, stateIn } from '../peer-link/state-fields.ts';
 import type { Queued } from '../replica/core/write-outcome.ts';
 import type { PlacedRecords } from '../replica/placed-records.ts';
 import { peerReplicaOn } from './peer-replica.ts';
@@ -31,6 +33,7 @@ export interface RegionRelayDependencies extends Pick<NodeContext, 'layout'> {
   readonly clock: Pick<Clock, 'monotonicMs'>;
   readonly records: PlacedRecords;
   readonly peers: Peers;
+  readonly storeState: Pick<PartitionStates, 'ofKey'>;
   readonly hints: Pick<LeftHints, 'missed'>;
   readonly repairLater: (bucket: Bucket, recordKey: Uint8Array) => void;
 }
@@ -143,9 +146,10 @@ export class RegionRelay {
   ): PeerResponse | Promise<PeerResponse> {
     if (outcome.kind === 'corrupt')
       return replicaError(ReplicaError_Kind.KIND_RECORD_DAMAGED, 'the stored record failed its checksum');
-    const { layout, clock } = this.#deps;
+    const { layout, clock, storeState } = this.#deps;
     const timeoutMs = Math.max(deliveryMsMin, deadlineMs - clock.monotonicMs());
-    const own = { node: layout.self.id, synced: sync, outranked: outcome.isOutranked };
+    const { state } = stateFields[storeState.ofKey(neighbors.recordKey)];
+    const own = { node: layout.self.id, synced: sync, outranked: outcome.isOutranked, state };
     if (wanted === 0) {
       this.#deliver(neighbors, { sync, timeoutMs, span });
       return stored === undefined ? relayed([own]) : { reply: relayed([own]), after: stored };
@@ -154,15 +158,22 @@ export class RegionRelay {
     return new Promise((resolve, reject) => {
       const copies: RelayedCopy[] = [];
       let silent = 1;
+      let reliable = 0;
       const counted = (copy: RelayedCopy | undefined): void => {
         if (copy !== undefined) copies.push(copy);
-        if (--silent === 0 || copies.length >= wanted) resolve(relayed([...copies]));
+        if (copy !== undefined && isReliable(stateIn(copy))) reliable++;
+        if (--silent === 0 || reliable >= wanted) resolve(relayed([...copies]));
       };
       // The neighbors get the merged record, so they also keep any later version that this replica has kept.
       const responded = (node: NodeId, response: MergeResponse): void =>
         counted(
           response.kind === 'merged'
-            ? { node, synced: response.synced, outranked: own.outranked ?? response.isOutranked }
+            ? {
+                node,
+                synced: response.synced,
+                outranked: own.outranked ?? response.isOutranked,
+                ...stateFields[response.state ?? 'complete'],
+              }
             : undefined,
         );
       silent += this.#deliver(neighbors, { sync, timeoutMs, span, responded });

@@ -380,7 +380,8 @@ test('a store that started empty does not count toward the majority that it catc
   store(cluster, 'c');
   cluster.of('a').reading = 'syncing';
   cluster.down.add(nodeId('c'));
-  expect(await caughtUp(cluster, 'local-quorum')).toMatchObject({ hasQuorum: false });
+  // The write fails before its replica learns anything.
+  expect(await caughtUp(cluster, 'local-quorum')).toBeUndefined();
 });
 
 test('the errors of forwarded and hints-only writes name the region', async () => {

@@ -14,6 +14,7 @@ import type { Peers } from '../membership/peers.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import type { WanMetrics } from '../observe/wan-metrics.ts';
 import { LatencyWindow } from '../peer-link/core/latency-window.ts';
+import { stateIn } from '../peer-link/state-fields.ts';
 import { planRoutes, type RegionRoute, RelayCore, relayHedgeMs } from './core/relay-core.ts';
 import { type RelayLimits, RelayWindow } from './core/relay-window.ts';
 import type { WriteCore } from './core/write-core.ts';
@@ -195,8 +196,10 @@ export class RelayedWrite {
     // If learners miss the record, anti-entropy delivers it during the membership change.
     if (hintTarget === undefined) return;
     if (response.kind === 'relayed') {
-      for (const { node, synced, outranked } of response.replicas)
-        write.responded(node, { kind: 'merged', changed: true, synced, isOutranked: outranked });
+      for (const copy of response.replicas) {
+        const { node, synced, outranked: isOutranked } = copy;
+        write.responded(node, { kind: 'merged', changed: true, synced, isOutranked, state: stateIn(copy) });
+      }
     } else if (response.reason === 'wrong-layout') {
       // The write is sent again under the newer map, so don't contact the other replicas under this one.
       this.#relays.bypassed(route);

@@ -19,7 +19,7 @@ import type { Bucket } from '../core/layout/bucket.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import type { Placement } from '../core/layout/placement.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
-import type { StatedResponse } from '../core/partition-state.ts';
+import type { PartitionStates, StatedResponse } from '../core/partition-state.ts';
 import type { Slowness } from '../core/slowness.ts';
 import { sleep } from '../env/async.ts';
 import { crc32 } from '../env/crc32.ts';
@@ -68,7 +68,7 @@ export type ReplicaReadResponse =
   | FailedCall;
 
 export type MergeResponse =
-  | {
+  | (StatedResponse & {
       readonly kind: 'merged';
       readonly changed: boolean;
       readonly synced: boolean;
@@ -76,7 +76,7 @@ export type MergeResponse =
       readonly withoutReplaced?: Uint8Array;
       /** See `MergedRecord`. */
       readonly isOutranked?: boolean | undefined;
-    }
+    })
   | FailedCall;
 
 export type FindResponse =
@@ -189,6 +189,7 @@ export interface PlacingLayout
 export interface CoordinatorParts extends Pick<NodeContext, 'self' | 'env' | 'clusterTime'> {
   readonly clientOf: (node: NodeId) => ReplicaClient;
   readonly lists: PreferenceLists;
+  readonly storeState: Pick<PartitionStates, 'ofKey'>;
   readonly slow: Slowness;
   readonly metrics: Record<'readRepairs' | 'hedgedReads' | 'sharedReads', Pick<CounterSeries, 'add'>>;
   readonly siblingAlarm: Pick<SiblingAlarm, 'noticed'>;

@@ -21,18 +21,20 @@ import {
   type WrittenVersion,
 } from '../replica/core/write-outcome.ts';
 import { EngineError } from '../storage/engine.ts';
-import { type FallbackNode, WriteCore, writeFailure } from './core/write-core.ts';
+import { WriteCore, writeFailure } from './core/write-core.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
 import { readBeforeWrite } from './read-before-write.ts';
 import type { RepairOutcome } from './read-repair.ts';
 import { checkSiblings, hintable, type MergeResponse } from './replica-client.ts';
 import { RankWait, winsByTimestamp } from './restamp.ts';
 import { storeAgain } from './store-again.ts';
+import { WriteHints } from './write-hints.ts';
 import type { WriteParts } from './write-parts.ts';
 import {
   type MadeVersion,
   needsMajority,
   type SentVersion,
+  setsExpiry,
   type WriteEnd,
   type WritePlan,
   type WriteState,
@@ -58,6 +60,8 @@ const ignored = (): void => {};
 export class ReplicatedWrite {
   readonly #deps: ReplicatedWriteDependencies;
   readonly #sync: boolean;
+  /** The value of `ClusterTime.pauses` when the write began. */
+  readonly #pauses: number;
   readonly #response: PromiseWithResolvers<WriteEnd> = Promise.withResolvers();
   readonly #operation: WriteOperation;
   #plan: WritePlan;
@@ -77,16 +81,14 @@ export class ReplicatedWrite {
   /** True if the write must replace earlier ones, and hasn't read them. */
   #mayBeOutranked = false;
   #rankWait: RankWait | undefined;
-  /** The replicas whose hint has been sent to a fallback node. */
-  #fallbackTargets: Set<NodeId> | undefined;
-  /** The replicas for which this node has stored a hint. */
-  #left: Set<NodeId> | undefined;
+  #leftHints: WriteHints | undefined;
 
   constructor(dependencies: ReplicatedWriteDependencies, operation: WriteOperation, plan: WritePlan) {
     this.#deps = dependencies;
     this.#operation = operation;
     this.#plan = plan;
     this.#sync = operation.durability !== 'buffered';
+    this.#pauses = dependencies.clusterTime.pauses;
   }
 
   /** Rejects with OperationError. */
@@ -131,6 +133,9 @@ export class ReplicatedWrite {
     }
     const obstacle = this.#operation.gate?.obstacle();
     if (obstacle !== undefined) throw new OperationError(obstacle);
+    // The read has shown that this node was paused, so the write's TTL was added to an outdated time.
+    if (this.#deps.clusterTime.pauses !== this.#pauses && setsExpiry(this.#operation.intent))
+      throw new OperationError({ kind: 'time-in-doubt' });
     const { placed } = this.#plan;
     if (!lists.isCurrent(placed)) {
       this.#end({ kind: 'misplaced', placed });
@@ -265,7 +270,7 @@ export class ReplicatedWrite {
         deadlineMs,
         span,
         responded: (replica, response) => this.#responded(core, replica, response),
-        missed: (replica) => this.#missed(replica),
+        missed: (replica) => this.#hints.missed(replica),
       });
     this.#sent = { core, timeoutMs, remote };
     const merge = { origin: 'write', sync } as const;
@@ -293,7 +298,12 @@ export class ReplicatedWrite {
 
   #responded(core: WriteCore, replica: NodeId, response: MergeResponse): void {
     if (response.kind === 'merged') {
-      core.acknowledged(replica, response.synced, this.#mayBeOutranked && response.isOutranked);
+      core.acknowledged(
+        replica,
+        response.synced,
+        response.state,
+        this.#mayBeOutranked && response.isOutranked,
+      );
       this.#decide(core);
       return;
     }
@@ -306,13 +316,13 @@ export class ReplicatedWrite {
     core.failed(replica, reason, canBeHinted);
     if (reason === 'record-corrupt') this.#corrupt();
     this.#decide(core);
-    if (canBeHinted) this.#missed(replica);
+    if (canBeHinted) this.#hints.missed(replica);
   }
 
   /** Handles a replica that has a newer cluster map. A quorum can't mix responses from different map versions. */
   #misplaced(core: WriteCore, replica: NodeId): void {
     if (this.#state === 'decided' || this.#state === 'overdue') {
-      this.#missed(replica);
+      this.#hints.missed(replica);
       return;
     }
     if (core !== this.#sent?.core) return;
@@ -328,7 +338,7 @@ export class ReplicatedWrite {
       .then((isPlaceable) => {
         this.#ahead = undefined;
         if (isPlaceable) this.#resend();
-        else for (const each of ahead) this.#missed(each);
+        else for (const each of ahead) this.#hints.missed(each);
       })
       .catch(this.#response.reject);
   }
@@ -339,7 +349,13 @@ export class ReplicatedWrite {
     const core = this.#send(this.#made as MadeVersion);
     // If this node has already stored the version, count its acknowledgment again, because resending resets the count.
     if (this.#state !== 'counting' || this.#isBypassing) return;
-    core.acknowledged(this.#deps.self, this.#sync);
+    this.#acknowledge(core);
+  }
+
+  /** Counts the local replica. */
+  #acknowledge(core: WriteCore): void {
+    const { self, storeState } = this.#deps;
+    core.acknowledged(self, this.#sync, storeState.ofKey(this.#operation.recordKey));
     this.#decide(core);
   }
 
@@ -348,7 +364,7 @@ export class ReplicatedWrite {
    * meet the level, so that a client can read its own writes from the same node.
    */
   #stored(version: MadeVersion): void {
-    const { replica, repairs, self } = this.#deps;
+    const { replica, repairs } = this.#deps;
     const { bucket, recordKey } = this.#operation;
     this.#corruption = replica.corruptionOf(recordKey);
     // If the write is a retry, the version hasn't been sent yet, because the original attempt had to reach the disk first.
@@ -357,8 +373,7 @@ export class ReplicatedWrite {
     this.#isBypassing = false;
     if (this.#state !== 'decided') this.#state = 'counting';
     if (this.#isCorruptEarly) repairs.later(bucket, recordKey);
-    core.acknowledged(self, this.#sync);
-    this.#decide(core);
+    this.#acknowledge(core);
   }
 
   onDeadline(): void {
@@ -378,7 +393,8 @@ export class ReplicatedWrite {
     const step = core.step();
     if (step.kind === 'wait') {
       // A fallback node may respond synchronously, so the write may succeed or fail during this loop.
-      for (const fallbackNode of core.fallbackNodes()) this.#sendToFallback(core, fallbackNode);
+      for (const fallbackNode of core.fallbackNodes())
+        this.#hints.sendToFallback(this.#sent, fallbackNode, () => this.#decide(core));
       return;
     }
     if (this.#state === 'storing' && step.kind === 'done') this.#checkDiskLater();
@@ -419,26 +435,6 @@ export class ReplicatedWrite {
       );
   }
 
-  #sendToFallback(core: WriteCore, { fallback, target }: FallbackNode): void {
-    const { clientOf, hints } = this.#deps;
-    const { bytes } = this.#made as MadeVersion;
-    const { timeoutMs } = this.#sent as SentVersion;
-    this.#fallbackTargets ??= new Set();
-    this.#fallbackTargets.add(target);
-    const { recordKey } = this.#operation;
-    const mark = hints.markOf(target);
-    clientOf(fallback).keepHint(target, recordKey, bytes, mark, timeoutMs, (response) => {
-      if (response.kind === 'stored') core.fallbackStored(fallback);
-      else {
-        core.fallbackFailed(fallback, response.kind === 'full' ? 'overloaded' : response.reason);
-        this.#fallbackTargets?.delete(target);
-      }
-      this.#decide(core);
-      // If the fallback node failed, store the hint locally. This is harmless even if the replica did receive the write.
-      if (response.kind !== 'stored') this.#missed(target);
-    });
-  }
-
   /** Schedules a repair after a replica reports corruption. Repairs read from disk, so the write must be stored locally first. */
   #corrupt(): void {
     const { bucket, recordKey } = this.#operation;
@@ -447,14 +443,9 @@ export class ReplicatedWrite {
     else this.#isCorruptEarly = true;
   }
 
-  /** Stores a hint for a replica that may have missed the write, unless this node or a fallback node already has that hint. */
-  #missed(replica: NodeId): void {
-    if (this.#fallbackTargets?.has(replica) === true || this.#left?.has(replica) === true) return;
-    this.#left ??= new Set();
-    this.#left.add(replica);
-    const { bytes } = this.#made as MadeVersion;
-    const { recordKey, bucket } = this.#operation;
-    this.#deps.hints.missed(replica, { recordKey, bucket }, bytes, this.#sync);
+  get #hints(): WriteHints {
+    this.#leftHints ??= new WriteHints(this.#deps, this.#operation, (this.#made as MadeVersion).bytes);
+    return this.#leftHints;
   }
 
   #remainingMs(): number {

@@ -1,5 +1,6 @@
 /** The plan of a replicated write, and what the write keeps while it runs. */
 
+import type { ClientIntent } from '../core/causality/write-intent.ts';
 import { areMajorities, type ResponseGroup } from '../core/consistency-level.ts';
 import type { TypedState } from '../core/crdt/typed-state.ts';
 import type { Shortfall } from '../core/failure.ts';
@@ -26,6 +27,12 @@ export interface WritePlan {
 /** See `WriteRules.needsMajority`. */
 export function needsMajority({ groups }: WritePlan): boolean {
   return areMajorities(groups) && (groups.length > 1 || groups[0]?.responses !== 1);
+}
+
+export function setsExpiry(intent: ClientIntent): boolean {
+  return 'expiry' in intent
+    ? intent.expiry.kind === 'at'
+    : 'expiresAt' in intent && intent.expiresAt !== undefined;
 }
 
 export type WriteState =

@@ -1,4 +1,4 @@
-/** How far a read can rely on one partition of a store. repair/store-state.ts decides the state, and every replica read returns it. */
+/** How far a quorum can rely on one partition of a store. repair/store-state.ts decides the state, and every read or merge returns it. */
 
 import { quorumOf } from './consistency-level.ts';
 import type { PartitionId } from './identity.ts';
@@ -7,14 +7,15 @@ import type { OwnerClass } from './layout/owner-class.ts';
 /**
  * - `complete`: the partition has every write that its node has acknowledged and that still exists.
  * - `provisional`: it is probably complete, or the operator accepts the risk. Reads rely on it, but backups don't.
- * - `rebuilding`: another replica may have the only copy of such a write, so a response doesn't show that a write is absent.
+ * - `rebuilding`: another replica may have the only copy of such a write, so a response doesn't show that a write is absent. Some
+ *   replica may not know this store yet, and would trust its predecessor, so an acknowledgment doesn't make a write safe either.
  * - `empty`: it spans regions and may lack everything, so it rejects reads at every level.
  *
  * Whether a store votes on linearizable keys is a separate question (cluster-map/voting-stores.ts).
  */
 export type PartitionState = 'complete' | 'provisional' | 'rebuilding' | 'empty';
 
-/** A replica's response to a read. To keep the usual response small, it omits the state `complete`. */
+/** A replica's response to a read or a merge. To keep the usual response small, it omits the state `complete`. */
 export interface StatedResponse {
   readonly state?: PartitionState | undefined;
 }

@@ -18,15 +18,20 @@ export const get: ClientOperation<'get'> = {
     const named = run.key(key);
     if (named.bucket.conflictPolicy === 'linearizable') return await getLinearizable(named, options, run);
     const read = run.read(named, options);
+    let nowMicros = clusterTime.nowMicros();
+    const { isInDoubt, pauses } = clusterTime;
+    let result = await coordination.read(read);
+    // The time must precede the read, which could otherwise miss a touch that was in time.
+    if ((isInDoubt || clusterTime.pauses !== pauses) && hasExpiry(result.record)) {
+      nowMicros = agreedMicros(run.node);
+      result = await coordination.read(read);
+    }
     const view = {
       recordKey: read.recordKey,
-      nowMicros: clusterTime.nowMicros(),
+      nowMicros,
       onConflict: conflictModeOf(options?.onConflict ?? 0),
       omitData: options?.omitData ?? false,
     };
-    const { isInDoubt } = clusterTime;
-    const result = await coordination.read(read);
-    if (isInDoubt && hasExpiry(result.record)) view.nowMicros = agreedMicros(run.node);
     if (run.how.call !== undefined && hasSiblings(result.record, view.nowMicros))
       metrics.clientOperations.readsWithSiblings++;
     const response = responseOf(result, view, tokens);

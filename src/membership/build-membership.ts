@@ -105,6 +105,10 @@ export function buildMembership(
       disk: store.load,
       arrivedMs: () => background.arrivedMs,
       storedMark: () => identity.storedMark,
+      running: {
+        reading: () => ({ storedMs: identity.storedRunningMs, nowMs: identity.running.now() }),
+        stopped: (unstopped) => identity.noteDowntime(unstopped),
+      },
       onMismatch: (caller) => void followMissedMap(node, caller, connections.onNewerMap),
       knownMarks: exchanges.knownMarks(),
       lastStoreOf: (peer) => exchanges.lastStoreOf(nodeId(peer)),

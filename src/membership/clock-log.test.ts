@@ -9,7 +9,7 @@ function startNode() {
   const lines: unknown[] = [];
   const log = pino({}, { write: (line) => lines.push(JSON.parse(line)) });
   const clusterTime = new ClusterTime(env.clock, 10_000_000);
-  clusterTime.follow({ machines: new Set(['n2', 'n3']), isAnyUp: () => true });
+  clusterTime.follow({ machines: new Set(['n2', 'n3']), isUp: () => true });
   const clockLog = new ClockLog({ env, log, clusterTime }, 10_000);
   const hear = (aheadMs: number, ...machines: readonly string[]): void => {
     const ownMicros = env.clock.wallMicros() - env.clock.monotonicMs() * 1_000;

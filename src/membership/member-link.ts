@@ -17,13 +17,14 @@ export function memberLink(
   { peers, tombstones }: Pick<Config, 'peers' | 'tombstones'>,
   limits: LinkLimits,
 ): PeerLink {
-  const { env, network, hello, clock, layout, log, checkStore, onBusy } = deps;
+  const { env, network, hello, clock, clusterTime, layout, log, checkStore, onBusy } = deps;
   const { peer } = target;
   const dependencies: Required<PeerLinkDependencies> = {
     network,
     env,
     hello,
     clock,
+    clusterTime,
     checkStore,
     onBusy,
     mapVersion: () => layout.version,

@@ -16,12 +16,13 @@ export function memberServer(
   hooks: ServerHooks,
   options: PeerServerOptions,
 ): PeerServer {
-  const { env, arrivedMs, clock, hello, layout, log, onMismatch } = deps;
+  const { env, arrivedMs, clock, clusterTime, hello, layout, log, onMismatch } = deps;
   const dependencies: Required<PeerServerDependencies> = {
     ...hooks,
     env,
     arrivedMs,
     clock,
+    clusterTime,
     hello,
     layout,
     onMismatch,

@@ -127,8 +127,8 @@ function syncAlarm({ layout, storeState, peers }: NodeParts): Alarm | undefined 
     };
   }
   return {
-    summary: `this node's new store has not synced with ${names}, so quorum reads of the keys that they share can fail: start or replace ${names}`,
-    problem: `This node has a new or restored data directory, and ${names} may have the only copy of some writes. Quorum reads of the keys that they share can fail.`,
+    summary: `this node's new store has not synced with ${names}, so quorum reads and writes of the keys that they share can fail: start or replace ${names}`,
+    problem: `This node has a new or restored data directory, and ${names} may have the only copy of some writes. Quorum reads and writes of the keys that they share can fail.`,
     remedy: `Start or replace ${names}. To accept reads that may miss those writes, restart this node with anti_entropy.sync_empty_store disabled.`,
   };
 }

@@ -28,12 +28,18 @@ export function encodeCalls(mapVersion: number, calls: ReplicaCall[], fence = 0)
 }
 
 /** Encodes an `ExchangeResponse` without a handshake response. */
-export function encodeReplies(replies: ReplicaReply[], fence = 0, diskDelayMs = 0): Uint8Array {
+export function encodeReplies(
+  replies: ReplicaReply[],
+  fence = 0,
+  diskDelayMs = 0,
+  reachedTime?: number,
+): Uint8Array {
   return encodeFrame(ExchangeResponse, {
     replies,
     hello: undefined,
     fence: unlessZero(fence),
     diskDelayMs: unlessZero(diskDelayMs),
+    reachedTime,
   });
 }
 

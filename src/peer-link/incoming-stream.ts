@@ -399,7 +399,8 @@ export class IncomingStream {
       }
       this.#replyBytesWaiting -= frameBytes;
       const sent = from === 0 && taken === replies.length ? replies : replies.slice(from, taken);
-      const frame = encodeReplies(sent, this.#deps.clock?.fence, this.#deps.diskDelayMs?.());
+      const { clock, diskDelayMs, clusterTime } = this.#deps;
+      const frame = encodeReplies(sent, clock?.fence, diskDelayMs?.(), clusterTime?.reachedMicros());
       this.#wan?.sentReplies(frame, sent);
       this.#send(frame);
     }

@@ -1,6 +1,7 @@
 /** The settings and dependencies of a `PeerLink`. */
 
 import type { HybridClock } from '../core/causality/clocks.ts';
+import type { ClusterTime } from '../core/causality/cluster-time.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { DialerDependencies, DialerOptions, DialTarget } from './dialer.ts';
 import type { WanTrafficOf } from './wan-traffic.ts';
@@ -57,5 +58,6 @@ export interface PeerLinkDependencies extends DialerDependencies {
   readonly checkStore?: (peer: Hello) => string | undefined;
   /** Holds the fence, which every frame carries. See `start-window.ts`. */
   readonly clock?: Pick<HybridClock, 'fence' | 'raiseFence'>;
+  readonly clusterTime?: Pick<ClusterTime, 'peerReached'>;
   readonly wanTrafficOf?: WanTrafficOf;
 }

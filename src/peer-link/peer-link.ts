@@ -324,8 +324,9 @@ export class PeerLink {
   }
 
   /** Completes the calls that these replies belong to. Without replies, it records that part of a frame has arrived. */
-  #end({ replies, fence = 0, diskDelayMs }: ExchangeResponse): void {
+  #end({ replies, fence = 0, diskDelayMs, reachedTime }: ExchangeResponse): void {
     const nowMs = this.#env.clock.monotonicMs();
+    this.#deps.clusterTime?.peerReached(reachedTime);
     this.#deps.clock?.raiseFence(fence);
     this.pace.heard(nowMs, this.#calls.size > replies.length, diskDelayMs);
     this.#silence.heard(nowMs, this.#calls.size > 0);

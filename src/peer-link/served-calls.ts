@@ -1,6 +1,7 @@
 /** The types for serving peer calls: handlers, call contexts and limits. */
 
 import type { HybridClock } from '../core/causality/clocks.ts';
+import type { ClusterTime } from '../core/causality/cluster-time.ts';
 import type { StreamAddresses } from '../env/network.ts';
 import type { Hello, TraceContext } from '../gen/kindred/peer/v1/peer.ts';
 import type { Span } from '../observe/tracing/span.ts';
@@ -98,6 +99,7 @@ export interface PeerServerDependencies extends AcceptorDependencies {
   readonly layout: ServedLayout;
   /** Holds the fence, which every frame carries. See `start-window.ts`. */
   readonly clock?: Pick<HybridClock, 'fence' | 'raiseFence'>;
+  readonly clusterTime?: Pick<ClusterTime, 'reachedMicros'>;
   /** Returns the value for `ExchangeResponse.disk_delay_ms`. */
   readonly diskDelayMs?: () => number;
   readonly wanTrafficOf?: WanTrafficOf;

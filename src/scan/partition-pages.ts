@@ -23,7 +23,7 @@ import type { ReplicaTrees } from '../repair/anti-entropy/replica-trees.ts';
 import type { StoredBlock, StoredEntry, StoredRead } from '../storage/stores/record-store.ts';
 import { CallerQueues, type ReadAmount } from './caller-queues.ts';
 import type { ListedPage, ListedRecord } from './core/joined-pages.ts';
-import { isLiveRecord } from './core/live-record.ts';
+import { isLiveRecord, mayBeYounger } from './core/live-record.ts';
 
 export interface PageRequest {
   readonly ownerClass: OwnerClass;
@@ -343,8 +343,12 @@ class PagesInProgress {
     if (isLive === false) this.#cost.dead++;
     const { content, withDeleted, withDependent } = this.#request;
     if (isLive === undefined) this.#list({ key, digest: undefined, isLive: false, record: undefined });
-    // Only the leader knows the state of a locked or attached key. Omitting the digest makes the scan read the key.
-    else if (read.kind === 'found' && isDependentRecord(read.record) && withDependent !== true)
+    // Only the leader knows the state of a locked, attached or overdue key. Omitting the digest makes the scan read the key.
+    else if (
+      read.kind === 'found' &&
+      (isLive ? isDependentRecord(read.record) : mayBeYounger(read.record)) &&
+      withDependent !== true
+    )
       this.#list({ key, digest: undefined, isLive: true, record: undefined });
     else if (read.kind === 'found' && (isLive || withDeleted)) {
       const record = content === 'records' ? read.record : undefined;

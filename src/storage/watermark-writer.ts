@@ -1,6 +1,6 @@
 import type { HybridClock } from '../core/causality/clocks.ts';
 import type { ClusterTime } from '../core/causality/cluster-time.ts';
-import { nextWatermark, watermarkEveryMs } from '../core/causality/watermark.ts';
+import { nextLoneWatermark, nextWatermark, watermarkEveryMs } from '../core/causality/watermark.ts';
 import type { BackgroundService } from '../env/background-service.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
@@ -36,8 +36,7 @@ export class WatermarkWriter implements BackgroundService {
   /** Rejects with EngineError. */
   save(): Promise<void> {
     const { clusterTime, clock, identity } = this.#deps;
-    return identity.saveHighWater(
-      nextWatermark(identity.highWaterMicros, clusterTime.nowMicros(), clock.last),
-    );
+    const next = clusterTime.isAlone ? nextLoneWatermark : nextWatermark;
+    return identity.saveHighWater(next(identity.highWaterMicros, clusterTime.nowMicros(), clock.last));
   }
 }

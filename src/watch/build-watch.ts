@@ -69,7 +69,8 @@ export function buildChangeFeed(
       storing: (recordKey) => node.replica.pending.storing(recordKey),
       written: () => node.store.written(),
       nextName: () => {
-        logName = Math.max(logName + 1, clock.tick(0));
+        // A timestamp from a clock that no peer has confirmed would keep the hybrid clock ahead.
+        logName = Math.max(logName + 1, node.clusterTime.isAlone ? 0 : clock.tick(0));
         return logName;
       },
       onKept: (isKept) => {

@@ -1,9 +1,36 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { watchedSubset } from '../../src/membership/core/watched-subset.ts';
+import { clockPeers, watchedSubset } from '../../src/membership/core/watched-subset.ts';
 
 const members = fc.uniqueArray(fc.stringMatching(/^[a-z0-9]{1,8}$/), { minLength: 1, maxLength: 90 });
 const watchedMax = fc.constantFrom(4, 8, 16, 32);
+
+test('a shard measures the clocks of four other machines, or of all of them', () => {
+  const sizes = fc.array(fc.constantFrom(1, 2, 32), { minLength: 1, maxLength: 7 });
+  fc.assert(
+    fc.property(sizes, watchedMax, fc.nat(), (machines, max, at) => {
+      const shards = machines.flatMap((length, index) =>
+        Array.from({ length }, (_, shard) => ({ id: `m${index}-${shard}`, machine: `m${index}` })),
+      );
+      const self = shards[at % shards.length] as (typeof shards)[number];
+      const watchedIds = watchedSubset(
+        self.id,
+        shards.map(({ id }) => id),
+        max,
+      );
+      const watched = shards.filter(({ id }) => watchedIds.includes(id));
+      const further = clockPeers(
+        self,
+        shards.filter((shard) => shard !== self),
+        watched,
+      );
+      const clocks = (peers: typeof shards): number =>
+        new Set([self, ...peers].map(({ machine }) => machine)).size;
+      expect(clocks([...watched, ...further])).toBe(Math.max(clocks(watched), Math.min(5, machines.length)));
+      expect(further).toHaveLength(clocks([...watched, ...further]) - clocks(watched));
+    }),
+  );
+});
 
 test('nodes monitor all peers in a small cluster, and a symmetric, fixed-size subset in a large one', () => {
   fc.assert(

@@ -63,6 +63,34 @@ test('reports failures with their reasons, and the number of fsyncs', () => {
 
 const [A, B, C, D, E] = ['A', 'B', 'C', 'D', 'E'].map(nodeId) as [NodeId, NodeId, NodeId, NodeId, NodeId];
 
+test.each(['rebuilding', 'empty'] as const)('a majority does not rely on a store that is %s', (state) => {
+  const [majority, one, sloppy] = [
+    coreOf({ required: 2 }),
+    coreOf({ required: 1 }),
+    coreOf({ required: 2, fallbacks: [D] }),
+  ];
+  for (const core of [majority, one, sloppy]) core.acknowledged(A, true, state);
+  expect(one.step().kind).toBe('done');
+  for (const core of [majority, sloppy]) {
+    core.acknowledged(B, true);
+    expect(core.step().kind).toBe('wait');
+    core.failed(C, 'lost', true);
+  }
+  expect([majority.step().kind, majority.shortfall.answered]).toEqual(['unmet', 1]);
+  expect(majority.failures).toContainEqual({ node: A, reason: 'syncing' });
+  expect(sloppy.fallbackNodes()).toEqual([{ fallback: D, target: C }]);
+  sloppy.fallbackStored(D);
+  expect(sloppy.step().kind).toBe('done');
+});
+
+test('a new store counts if all replicas respond, but cannot show that a write is the latest', () => {
+  const core = coreOf({ required: 2 });
+  core.acknowledged(A, true, 'rebuilding');
+  core.acknowledged(B, true);
+  core.acknowledged(C, true, 'rebuilding', true);
+  expect([core.step().kind, core.rank()]).toEqual(['done', 'outranked']);
+});
+
 test('uses fallback nodes only when the replicas cannot meet the level, and only as many as needed', () => {
   const core = coreOf({ required: 2, fallbacks: [D, E] });
   core.acknowledged(A, true);

@@ -4,6 +4,9 @@
  *
  * A replica counts once in each of its groups, through either its own acknowledgment or a hint on a fallback node. The write is
  * done when every group has its required responses.
+ *
+ * A majority relies on a new store only as far as a read does (`meetsGroup`). Such a store can't report that a write is outranked by
+ * one that its predecessor had. And if the predecessor returns, only the replicas that have met the new store can tell.
  */
 
 import { assert } from '../../core/assert.ts';
@@ -19,6 +22,8 @@ import {
 import type { ReplicaFailure, ReplicaFailureReason } from '../../core/failure.ts';
 import { type OperationError, type Shortfall, shortfallOf, unmetLevel } from '../../core/failure.ts';
 import type { NodeId } from '../../core/identity.ts';
+import { isReliable, type PartitionState } from '../../core/partition-state.ts';
+import { meetsGroup } from './read-responses.ts';
 import { replaceable } from './regional-handoff.ts';
 
 export type WriteStep =
@@ -45,7 +50,7 @@ export interface WriteCoreOptions {
   readonly regionOf?: RegionOf | undefined;
 }
 
-/** `held` means that the replica has acknowledged the write or has a hint on a fallback node. */
+/** `held` means that the replica has acknowledged the write or has a hint on a fallback node. A new store counts as `failed`. */
 export type ReplicaState = 'held' | 'silent' | 'failed';
 
 /** A node that is asked to store a hint for an unreachable replica. */
@@ -73,6 +78,8 @@ export class WriteCore {
   #downBits = 0;
   /** The replicas that acknowledged the write, but have kept a later version. */
   #outrankedBits = 0;
+  /** The replicas that acknowledged the write from a store that hasn't synced with the other replicas yet. */
+  #distrustedBits = 0;
   #failures: ReplicaFailure[] | undefined;
   /** The queue of replicas that missed the write and have not been assigned a fallback node yet. */
   #missing: NodeId[] | undefined;
@@ -96,7 +103,7 @@ export class WriteCore {
     }
   }
 
-  acknowledged(node: NodeId, synced: boolean, isOutranked = false): void {
+  acknowledged(node: NodeId, synced: boolean, state?: PartitionState, isOutranked = false): void {
     if (this.#options.syncedOnly && !synced) {
       this.failed(node, 'not-synced');
       return;
@@ -106,6 +113,7 @@ export class WriteCore {
     this.#ackedBits |= bit;
     if (synced) this.#syncedBits |= bit;
     if (isOutranked) this.#outrankedBits |= bit;
+    if (!isReliable(state)) this.#distrustedBits |= bit;
     // Stop counting the replica's hint, or the replica would count twice.
     this.#hintedBits &= ~bit;
     this.#forget(node);
@@ -174,18 +182,17 @@ export class WriteCore {
     const heldBits = this.#ackedBits | this.#hintedBits;
     let isMet = true;
     for (let at = 0; at < groups.length; at++) {
-      const { responses } = groups[at] as ResponseGroup;
+      const group = groups[at] as ResponseGroup;
       const bits = this.#bitsOfGroup(at);
-      const held = countBits(heldBits & bits);
-      if (held >= responses) continue;
+      if (this.#meets(group, heldBits & bits)) continue;
       isMet = false;
       const silent = countBits(this.#silentBits & bits);
-      if (held + silent >= responses) continue;
+      if (this.#meets(group, heldBits & bits, silent)) continue;
       // The total may be too high. A replica is counted twice if its own response and its fallback node's
       // response are both pending.
       const asked = countBits(this.#askedBits & bits);
       const toAsk = this.#replaceableIn(bits);
-      if (held + silent + asked + toAsk < responses) return { kind: 'unmet' };
+      if (!this.#meets(group, heldBits & bits, silent + asked + toAsk)) return { kind: 'unmet' };
     }
     return isMet ? { kind: 'done' } : { kind: 'wait' };
   }
@@ -198,8 +205,8 @@ export class WriteCore {
     if (this.#outrankedBits === 0) return 'latest';
     const keptBits = (this.#ackedBits | this.#hintedBits) & ~this.#outrankedBits;
     const areMajorities = (bits: number): boolean =>
-      this.#options.groups.every(
-        ({ nodes }, at) => countBits(bits & this.#bitsOfGroup(at)) >= quorumOf(nodes.length),
+      this.#options.groups.every(({ nodes }, at) =>
+        this.#meets({ nodes, responses: quorumOf(nodes.length) }, bits & this.#bitsOfGroup(at)),
       );
     if (areMajorities(keptBits)) return 'latest';
     return areMajorities(keptBits | this.#silentBits) ? 'open' : 'outranked';
@@ -207,7 +214,7 @@ export class WriteCore {
 
   stateOf(replica: NodeId): ReplicaState {
     const bit = this.#bitOf(replica);
-    if (((this.#ackedBits | this.#hintedBits) & bit) !== 0) return 'held';
+    if (((this.#ackedBits | this.#hintedBits) & ~this.#distrustedBits & bit) !== 0) return 'held';
     return (this.#silentBits & bit) === 0 ? 'failed' : 'silent';
   }
 
@@ -220,9 +227,9 @@ export class WriteCore {
     const heldBits = this.#ackedBits | this.#hintedBits;
     let shortfall: Shortfall | undefined;
     for (const [at, group] of groups.entries()) {
-      const responded = countBits(heldBits & this.#bitsOfGroup(at));
-      if (responded < group.responses) return shortfallOf(group, responded);
-      shortfall ??= shortfallOf(group, responded);
+      const bits = heldBits & this.#bitsOfGroup(at);
+      if (!this.#meets(group, bits)) return shortfallOf(group, countBits(bits & ~this.#distrustedBits));
+      shortfall ??= shortfallOf(group, countBits(bits));
     }
     assert(shortfall !== undefined, 'a level must have at least one group');
     return shortfall;
@@ -243,7 +250,16 @@ export class WriteCore {
   }
 
   get failures(): readonly ReplicaFailure[] {
-    return this.#failures ?? none;
+    const distrusted = this.#options.replicas.filter((_, at) => (this.#distrustedBits & (1 << at)) !== 0);
+    return [...(this.#failures ?? none), ...distrusted.map((node) => ({ node, reason: 'syncing' }) as const)];
+  }
+
+  /** Returns true if the group's replicas in `bits` meet its level, together with `more` responses that are still to come. */
+  #meets(group: ResponseGroup, bits: number, more = 0): boolean {
+    const responded = countBits(bits) + more;
+    if (this.#distrustedBits === 0) return responded >= group.responses;
+    const trusted = countBits(bits & ~this.#distrustedBits) + more;
+    return meetsGroup(group, Math.min(responded, group.nodes.length), trusted);
   }
 
   /**
@@ -265,7 +281,7 @@ export class WriteCore {
         if ((bits & this.#bitOf(node)) === 0) continue;
         const awaited =
           countBits(this.#silentBits & ~this.#downBits & bits) + countBits(this.#askedBits & bits);
-        if (countBits(heldBits & bits) + awaited < (groups[at] as ResponseGroup).responses) helps++;
+        if (!this.#meets(groups[at] as ResponseGroup, heldBits & bits, awaited)) helps++;
       }
       if (helps <= bestHelps) continue;
       best = index;

@@ -24,7 +24,7 @@ class Node {
   }
 
   follow(peers: readonly number[]): void {
-    this.time.follow({ machines: new Set(peers.map(String)), isAnyUp: () => this.isAnyUp });
+    this.time.follow({ machines: new Set(peers.map(String)), isUp: () => this.isAnyUp });
   }
 
   /** Receives a heartbeat response from each peer whose clock error is given. */
@@ -48,7 +48,10 @@ class Node {
 
 test.each<[string, own: number, peers: (number | undefined)[], errorMs: number, isInDoubt: boolean]>([
   ['a single node uses its own clock', hourMs, [], hourMs, false],
-  ['each of two nodes uses its own clock', hourMs, [0], hourMs, false],
+  ['two machines that nearly agree use their own clocks', 5_000, [0], 5_000, false],
+  ['the faster of two machines is in doubt', hourMs, [0], 0, true],
+  ['the slower of two machines is in doubt', 0, [hourMs], 0, true],
+  ['one of two machines that has just started is in doubt', hourMs, [undefined], hourMs, true],
   ['a fast peer changes nothing', 0, [hourMs, 0], 0, false],
   ['a slow peer changes nothing', 0, [-hourMs, 0], 0, false],
   ['a fast node follows the majority', hourMs, [0, 0], 0, false],
@@ -78,6 +81,73 @@ test('a single node keeps serving while its cluster grows', () => {
   const node = new Node(0, 0);
   node.follow([0, 1]);
   expect(node.reading).toEqual([0, false]);
+});
+
+test('a node that has grown from one machine doubts its time like any other', () => {
+  const node = new Node(hourMs, 0);
+  node.follow([0]);
+  node.hear([0]);
+  expect(node.reading).toEqual([0, true]);
+});
+
+test.each([hourMs, -hourMs])(
+  'of two machines that part after a jump by %d ms, only the steady one serves',
+  (byMs) => {
+    const [steady, jumping] = [new Node(0, 1), new Node(0, 1)];
+    for (const node of [steady, jumping]) {
+      node.hear([0]);
+      expect(node.reading).toEqual([0, false]);
+    }
+    jumping.errorMs = byMs;
+    steady.hear([byMs]);
+    expect(steady.reading[1]).toBe(true);
+    steady.isAnyUp = jumping.isAnyUp = false;
+    for (const node of [steady, jumping]) node.trueMs++;
+    expect([steady.reading, jumping.reading[1]]).toEqual([[0, false], true]);
+  },
+);
+
+test.each<[own: number, peers: (number | undefined)[], reachedMs: number | undefined]>([
+  [hourMs, [undefined, undefined], undefined],
+  [hourMs, [0], 0],
+  [0, [hourMs], 0],
+  [hourMs, [0, 0], 0],
+  [-hourMs, [0, 0], 0],
+  [0, [hourMs, 0], 0],
+  [hourMs, [hourMs, 0, 0], 0],
+])('a node whose clock is off by %d ms and that hears %j tells its peers %s', (own, peers, reachedMs) => {
+  const node = new Node(own, peers.length);
+  node.hear(peers);
+  expect(node.time.reachedMicros()).toBe(reachedMs);
+});
+
+test('a paused node takes the time from one response, and keeps it while the other peer is down', () => {
+  const node = new Node(0, 2);
+  node.hear([0, 0]);
+  node.trueMs = node.sleptMs = hourMs;
+  node.errorMs = -hourMs;
+  expect(node.reading).toEqual([-hourMs, false]);
+  node.time.peerReached(hourMs * 1_000);
+  node.time.peerReached(hourMs * 1_000);
+  expect([node.reading, node.time.pauses]).toEqual([[0, false], 1]);
+  node.hear([0]);
+  expect(node.reading).toEqual([0, false]);
+});
+
+test('a time that a peer reported before all clocks were corrected is not forwarded, and ends with the next heartbeats', () => {
+  const node = new Node(0, 2);
+  node.hear([0, 0]);
+  node.time.peerReached(hourMs * 1_000);
+  expect(node.time.reachedMicros()).toBe(0);
+  node.hear([0, 0]);
+  expect(node.reading).toEqual([0, false]);
+});
+
+test('a slow clock that distant peers cannot overrule is not taken for a pause', () => {
+  const node = new Node(-100, 2);
+  node.hear([0, 0], 150);
+  node.time.peerReached(0);
+  expect(node.time.pauses).toBe(0);
 });
 
 test('a node keeps the time of the majority while it is cut off, even if its clock goes back', () => {

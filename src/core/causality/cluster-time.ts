@@ -3,6 +3,9 @@
  *
  * Each heartbeat bounds a peer's wall clock relative to this node's monotonic clock. Those bounds stay valid when this node's wall
  * clock jumps, and while the peer is unreachable. A node uses its own clock unless a majority is provably ahead of it or behind it.
+ * If half of the clocks are far from the other half, as with two machines, it can't tell which are right, and doubts its time.
+ *
+ * A pause that stops the monotonic clock too makes all bounds too early. Every response from a peer therefore carries `reachedMicros`.
  */
 
 interface Clocks {
@@ -20,17 +23,22 @@ export interface ClockSample {
 
 interface Vote extends ClockSample {
   readonly atMs: number;
+  /** Replaces any earlier bound, because a peer has shown that this node was paused after `atMs`. */
+  floorMicros: number;
 }
 
 export interface Voters {
-  /** The other machines that this node monitors. */
+  /** The other machines whose clocks this node measures. */
   readonly machines: ReadonlySet<string>;
-  /** Returns true if any of them may be up. */
-  readonly isAnyUp: () => boolean;
+  /** Returns true if the machine may be up. */
+  readonly isUp: (machine: string) => boolean;
 }
 
 /** Two clocks drift apart by at most this much in each millisecond. */
-const driftMicrosPerMs = 1;
+export const driftMicrosPerMs = 1;
+/** A shorter pause is left to the next heartbeats, because the measurements of two nodes always differ a little. */
+const pauseMicrosMin = 50_000;
+const noFloor = Number.NEGATIVE_INFINITY;
 
 export class ClusterTime {
   /**
@@ -38,12 +46,16 @@ export class ClusterTime {
    * on it must be rejected.
    */
   isInDoubt = false;
+  /** Counts the pauses that peers have revealed. If it changes, earlier results of `nowMicros` may have been too early. */
+  pauses = 0;
   readonly #clocks: Clocks;
   readonly #toleranceMicros: number;
   readonly #votes = new Map<string, Vote>();
-  #voters: Voters = { machines: new Set(), isAnyUp: () => false };
-  /** True if this process has run in a cluster of one or two machines, which must keep serving while it grows. */
-  #wasSmall = false;
+  #voters: Voters = { machines: new Set(), isUp: () => false };
+  /** The other machines when this process started. A machine that joins later doesn't make this node wait for its clock. */
+  #firstMachines: ReadonlySet<string> | undefined;
+  /** This node's own clock when the others last confirmed it, as in `ClockSample`. */
+  #confirmedMicros = Number.NaN;
   #tally: Tally | undefined;
   #wallMicros = Number.NaN;
   #computedAtMs = 0;
@@ -64,10 +76,38 @@ export class ClusterTime {
     return this.#nowMicros;
   }
 
-  /** Must be called whenever the members change. With fewer than two other machines, no majority can overrule this node's clock. */
+  /** True if the cluster has other machines, but this node hasn't measured any of their clocks. */
+  get isAlone(): boolean {
+    return this.#votes.size === 0 && this.#voters.machines.size > 0;
+  }
+
+  /** Returns a time that most of the known clocks have provably reached, or `undefined` if this node knows only its own. */
+  reachedMicros(): number | undefined {
+    if (this.#votes.size === 0) return undefined;
+    const baseMicros = this.#clocks.monotonicMs() * 1_000;
+    this.#tally ??= tallyOf([...this.#votes.values()]);
+    const [withoutOwn, withOwn] = this.#tally.reachedMicros;
+    const own = this.#clocks.wallMicros() - baseMicros;
+    return Math.max(0, Math.floor(baseMicros + Math.max(withoutOwn, Math.min(withOwn, own))));
+  }
+
+  /** Takes a peer's `reachedMicros`. If it is ahead, this node was paused, and its measurements are behind by as much. */
+  peerReached(micros: number | undefined): void {
+    if (micros === undefined || micros - this.nowMicros() < pauseMicrosMin || this.isInDoubt) return;
+    const floorMicros = micros - this.#clocks.monotonicMs() * 1_000;
+    const behind = [...this.#votes.values()].filter(
+      (vote) => floorMicros - Math.max(vote.latestMicros, vote.floorMicros) >= pauseMicrosMin,
+    );
+    if (behind.length === 0) return;
+    for (const vote of behind) vote.floorMicros = floorMicros;
+    this.pauses++;
+    this.#invalidate();
+  }
+
+  /** Must be called whenever the members change. */
   follow(voters: Voters): void {
     this.#voters = voters;
-    this.#wasSmall ||= voters.machines.size < 2;
+    this.#firstMachines ??= voters.machines;
     for (const machine of this.#votes.keys()) if (!voters.machines.has(machine)) this.#votes.delete(machine);
     this.#invalidate();
   }
@@ -87,10 +127,10 @@ export class ClusterTime {
   #compute(wallMicros: number, nowMs: number): void {
     this.#wallMicros = wallMicros;
     this.#computedAtMs = nowMs;
-    if (this.#voters.machines.size < 2 || this.#votes.size === 0) {
+    if (this.#votes.size === 0) {
       this.#nowMicros = wallMicros;
       // A node that has been alone since it started trusts its clock, so that it can still serve the weak levels.
-      this.isInDoubt = !this.#wasSmall && this.#voters.isAnyUp();
+      this.isInDoubt = this.#isAnyUp(this.#firstMachines);
       return;
     }
     this.#tally ??= tallyOf([...this.#votes.values()]);
@@ -102,21 +142,30 @@ export class ClusterTime {
     const isSplit = median < half.earliestMicros - tolerance || median > half.latestMicros + tolerance;
     // Until the next heartbeat, a jump forward looks the same as a suspension, which stops only the monotonic clock.
     const mayHaveSlept = own > median + tolerance && own > majority.ownMicros + tolerance;
-    const chosen = isSplit ? Math.min(median, half.latestMicros) : median;
+    // A machine whose clock has jumped away must not take the others with it when it goes down. Its earlier vote counts again.
+    const isInDoubt = isSplit && !(Math.abs(own - this.#confirmedMicros) <= tolerance && !this.#isAnyUp());
+    if (!isSplit && Math.abs(own - median) <= tolerance) this.#confirmedMicros = own;
+    const chosen = isInDoubt ? Math.min(median, half.latestMicros) : median;
     this.#nowMicros = chosen === own ? wallMicros : Math.floor((baseMicros + chosen) / 1_000) * 1_000;
-    this.isInDoubt = isSplit || mayHaveSlept;
+    this.isInDoubt = isInDoubt || mayHaveSlept;
+  }
+
+  #isAnyUp(among = this.#voters.machines): boolean {
+    const { machines, isUp } = this.#voters;
+    for (const machine of machines) if (among.has(machine) && isUp(machine)) return true;
+    return false;
   }
 }
 
 /** Intersects the samples of a steady clock, so that one slow heartbeat doesn't blur the result. */
 function narrowed(known: Vote | undefined, sample: ClockSample, atMs: number): Vote {
-  if (known === undefined) return { ...sample, atMs };
+  if (known === undefined) return { ...sample, atMs, floorMicros: noFloor };
   const driftMicros = (atMs - known.atMs) * driftMicrosPerMs;
   const earliestMicros = Math.max(sample.earliestMicros, known.earliestMicros - driftMicros);
   const latestMicros = Math.min(sample.latestMicros, known.latestMicros + driftMicros);
   return earliestMicros > latestMicros
-    ? { ...sample, atMs }
-    : { ...sample, earliestMicros, latestMicros, atMs };
+    ? { ...sample, atMs, floorMicros: noFloor }
+    : { ...sample, earliestMicros, latestMicros, atMs, floorMicros: noFloor };
 }
 
 interface Tally {
@@ -124,11 +173,17 @@ interface Tally {
   readonly majority: ClockSample;
   /** The same bounds for half of the clocks. They differ only if the number of clocks is even. */
   readonly half: ClockSample;
+  /**
+   * What a majority has reached without this node's clock, and with it. It ignores the floors, or nodes would keep passing an outdated
+   * time to each other after their clocks were corrected.
+   */
+  readonly reachedMicros: readonly [number, number];
 }
 
 function tallyOf(votes: readonly Vote[]): Tally {
-  const earliest = votes.map(({ earliestMicros }) => earliestMicros).sort((a, b) => b - a);
-  const latest = votes.map(({ latestMicros }) => latestMicros).sort((a, b) => a - b);
+  const measured = votes.map(({ earliestMicros }) => earliestMicros).sort((a, b) => b - a);
+  const earliest = votes.map((vote) => Math.max(vote.earliestMicros, vote.floorMicros)).sort((a, b) => b - a);
+  const latest = votes.map((vote) => Math.max(vote.latestMicros, vote.floorMicros)).sort((a, b) => a - b);
   const own = votes.map(({ ownMicros }) => ownMicros).sort((a, b) => b - a);
   const clocks = votes.length + 1;
   const boundsOf = (count: number): ClockSample => ({
@@ -137,5 +192,10 @@ function tallyOf(votes: readonly Vote[]): Tally {
     // This node's own clock is one of the `count`.
     ownMicros: own[count - 2] ?? Number.POSITIVE_INFINITY,
   });
-  return { majority: boundsOf(Math.floor(clocks / 2) + 1), half: boundsOf(Math.ceil(clocks / 2)) };
+  const most = Math.floor(clocks / 2) + 1;
+  return {
+    majority: boundsOf(most),
+    half: boundsOf(Math.ceil(clocks / 2)),
+    reachedMicros: [measured[most - 1] ?? Number.NEGATIVE_INFINITY, measured[most - 2] as number],
+  };
 }

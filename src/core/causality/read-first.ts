@@ -44,8 +44,6 @@ export interface ReadNeed {
   readonly context: CausalContext | undefined;
   /** Set if an earlier attempt may have been applied. An update must find that attempt, because it would otherwise count twice. */
   readonly retry?: { readonly requestId: Uint8Array; readonly mustFind: boolean } | undefined;
-  /** True for a put, because a version that a replaced disk has lost can only become the put's sibling. */
-  readonly acceptsReplacedDisk?: boolean;
   /** True for a delete. Above QUORUM, it also removes weaker writes, so it asks as many replicas as it writes to. */
   readonly asksWriteLevel?: boolean;
 }
@@ -87,7 +85,6 @@ export function readNeedOf(intent: ClientIntent): ReadNeed {
       return {
         context: causality.kind === 'context' ? causality.context : undefined,
         retry: isRetry && requestId ? { requestId, mustFind: false } : undefined,
-        acceptsReplacedDisk: value !== undefined,
         asksWriteLevel: value === undefined,
       };
     }

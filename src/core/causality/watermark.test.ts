@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { nextWatermark, resumedMicros } from './watermark.ts';
+import { nextLoneWatermark, nextWatermark, resumedMicros } from './watermark.ts';
 
 const second = 1_000_000;
 
@@ -9,6 +9,14 @@ test.for([
   ['increases after the wall clock moves back', 105, 10, 100, 105 * second + 1],
 ] as const)('the watermark %s', ([, stored, wall, hybrid, expected]) => {
   expect(nextWatermark(stored * second, wall * second, hybrid * second)).toBe(expected);
+});
+
+test.for([
+  ['ignores the wall clock until it writes', 105, 900, 0, 105 * second + 101],
+  ['leads its latest write', 105, 900, 800, 805 * second],
+  ['starts from the wall clock in a new store', 0, 900, 0, 905 * second],
+] as const)('the watermark of a node that has heard no peer %s', ([, stored, wall, hybrid, expected]) => {
+  expect(nextLoneWatermark(stored * second, wall * second, hybrid * second)).toBe(expected);
 });
 
 test.for([

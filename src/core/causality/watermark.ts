@@ -12,6 +12,8 @@ const aheadOfWallMicros = 5_000_000;
  */
 const aheadOfHybridMicros = 500_000;
 const roundingMicros = 1_000;
+/** Leaves room for the names of change logs, which count up from the watermark (watch/build-watch.ts). */
+const loneStepMicros = 100;
 
 /**
  * Returns the next watermark, which is ahead of both the wall clock and the hybrid clock. The margin over the hybrid clock is
@@ -20,6 +22,15 @@ const roundingMicros = 1_000;
  */
 export function nextWatermark(storedMicros: number, wallMicros: number, hybridMicros: number): number {
   return Math.max(wallMicros + aheadOfWallMicros, hybridMicros + aheadOfHybridMicros, storedMicros + 1);
+}
+
+/**
+ * Returns the next watermark of a node that has heard no other machine. Its clock may be wrong, and a watermark never goes back, so this
+ * one follows only the timestamps that the node has issued. A store's first watermark must still exceed those of its predecessors.
+ */
+export function nextLoneWatermark(storedMicros: number, wallMicros: number, hybridMicros: number): number {
+  if (storedMicros === 0) return nextWatermark(storedMicros, wallMicros, hybridMicros);
+  return nextWatermark(storedMicros + loneStepMicros, Math.min(wallMicros, hybridMicros), hybridMicros);
 }
 
 /**

@@ -1,5 +1,5 @@
 /**
- * A leader underestimates a value's age if it was down or received the value late. No acceptor overestimates an age
+ * A leader underestimates a value's age if it received the value late, or was down while no peer ran. No acceptor overestimates an age
  * (core/linearizable/expiry.ts), so the leader can safely use the greatest one that they report.
  */
 

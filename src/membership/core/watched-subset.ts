@@ -7,6 +7,7 @@
  * With regions, each region has its own ring, and a node also monitors a few nodes in every other region.
  */
 
+import { machineOf } from '../../core/layout/machines.ts';
 import type { RegionOfNode } from './peer-regions.ts';
 
 /**
@@ -47,6 +48,33 @@ export function watchedSubset(
     }
   }
   return watched.sort();
+}
+
+/** With this many other clocks, a majority remains if one is wrong and another is unreachable. */
+const clockMachinesMin = 4;
+
+/**
+ * Returns the further peers whose clocks a node must measure. A shard's neighbors may all be on one or two large machines, whose clocks
+ * are too few to overrule a wrong one.
+ */
+export function clockPeers<Member extends Parameters<typeof machineOf>[0]>(
+  self: Member,
+  others: readonly Member[],
+  watched: readonly Member[],
+): readonly Member[] {
+  const known = new Set([self, ...watched].map(machineOf));
+  const unknown = Map.groupBy(
+    others.filter((member) => !known.has(machineOf(member))),
+    machineOf,
+  );
+  // Each node starts at another place, to spread the load.
+  const place = placeOf(self.id);
+  const machines = [...unknown.values()];
+  const length = Math.max(0, Math.min(machines.length, clockMachinesMin + 1 - known.size));
+  return Array.from({ length }, (_, at) => {
+    const shards = machines[(place + at) % machines.length] as Member[];
+    return shards[place % shards.length] as Member;
+  });
 }
 
 /** Pairs each node of the larger region with consecutive nodes at the same relative position on the smaller region's ring. */

@@ -4,6 +4,7 @@ import type { FrameStream } from '../../env/network.ts';
 import { HeartbeatRequest, HeartbeatResponse, type Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import { Acceptor, type AcceptorDependencies } from '../../peer-link/acceptor.ts';
 import type { Rejection } from '../../peer-link/hello.ts';
+import type { DowntimeWitness } from '../core/downtime-witness.ts';
 import { type HeartbeatState, probesMax } from './heartbeat.ts';
 
 export interface HeartbeatServerDependencies extends AcceptorDependencies, HeartbeatState {
@@ -13,6 +14,7 @@ export interface HeartbeatServerDependencies extends AcceptorDependencies, Heart
   readonly probe?: (node: string, done: (reached: boolean) => void) => boolean;
   /** Returns true if this node sends requests to `node`. */
   readonly isUp?: (node: string) => boolean;
+  readonly downtimes?: DowntimeWitness;
 }
 
 interface Connection {
@@ -58,7 +60,11 @@ export class HeartbeatServer {
       : undefined;
     const caller = this.acceptor.callerOn(stream);
     const isDown = caller !== undefined && this.#deps.isUp?.(caller.nodeId) === false;
-    this.#respond(connection, { sequence: request.sequence, hello, callerDown: isDown || undefined });
+    const { env, downtimes } = this.#deps;
+    const { sequence, running } = request;
+    const unstopped =
+      caller && running && downtimes?.heard(caller, running, isFirst, env.clock.monotonicMs());
+    this.#respond(connection, { sequence, hello, callerDown: isDown || undefined, unstopped });
     if (caller === undefined) {
       this.acceptor.close(stream);
       return;
@@ -90,7 +96,7 @@ export class HeartbeatServer {
   }
 
   #respond(connection: Connection, fields: Partial<HeartbeatResponse>): void {
-    const { env, hybridMicros, storedMark } = this.#deps;
+    const { env, hybridMicros, storedMark, clusterTime } = this.#deps;
     const frame = HeartbeatResponse.encode({
       sequence: 0,
       answeredAt: hybridMicros(),
@@ -98,6 +104,7 @@ export class HeartbeatServer {
       storedMark: storedMark?.() ?? 0,
       probed: [],
       wallClock: env.clock.wallMicros(),
+      reachedTime: clusterTime?.reachedMicros(),
       ...fields,
     }).finish();
     connection.isWritable = connection.stream.send(frame);

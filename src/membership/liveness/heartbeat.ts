@@ -4,6 +4,7 @@
  * (SWIM, section 3.1).
  */
 
+import type { ClusterTime } from '../../core/causality/cluster-time.ts';
 import { Backoff } from '../../env/backoff.ts';
 import type { Timer } from '../../env/env.ts';
 import {
@@ -11,6 +12,7 @@ import {
   HeartbeatResponse,
   type Hello,
   type ProbeResult,
+  type RunningReading,
 } from '../../gen/kindred/peer/v1/peer.ts';
 import { Dialer, type DialerDependencies, type DialTarget, type Disconnect } from '../../peer-link/dialer.ts';
 import type { StoreWitness } from '../store-witness.ts';
@@ -26,6 +28,7 @@ export interface HeartbeatState {
   readonly hybridMicros: () => number;
   /** Returns the durable watermark of this node's store. */
   readonly storedMark?: () => number;
+  readonly clusterTime?: Pick<ClusterTime, 'reachedMicros' | 'peerReached'>;
   /** Detects stores that were rolled back. */
   readonly witness?: StoreWitness;
   /** Records the watermarks of peers. */
@@ -41,6 +44,8 @@ export interface HeartbeatState {
 
 export interface HeartbeatDependencies extends DialerDependencies, HeartbeatState {
   readonly onResponse: (sample: HeartbeatSample) => void;
+  /** Reports the running time of this node's store, and takes the peer's evidence that it has stopped for a while. */
+  readonly running?: { reading(): RunningReading; stopped(unstopped: RunningReading): void };
   /** Called with the results of the probes that `askToProbe` requested. */
   readonly onProbed?: (results: readonly ProbeResult[]) => void;
   /** Called when the peer has proof that this node's store was rolled back. */
@@ -226,19 +231,21 @@ export class Heartbeat {
   }
 
   #nextRequest({ hello, regular, probe = [] }: Request): Uint8Array {
-    const { env, hybridMicros, storedMark } = this.#deps;
+    const { env, hybridMicros, storedMark, running } = this.#deps;
     const sequence = ++this.#sequence;
     const { clock } = env;
     const sent = { sequence, regular, monotonicMs: clock.monotonicMs(), wallMicros: clock.wallMicros() };
     this.#outstanding[sequence % outstandingMax] = sent;
     const request = { sequence, sentAt: hybridMicros(), hello, storedMark: storedMark?.() ?? 0, probe };
-    return HeartbeatRequest.encode(request).finish();
+    return HeartbeatRequest.encode({ ...request, running: running?.reading() }).finish();
   }
 
   #receive(response: HeartbeatResponse, peer: Hello): void {
     this.#deps.witness?.heard(peer, response.storedMark);
     this.#deps.marks?.answered(peer, response.storedMark);
     this.#deps.onMark?.(peer, response.storedMark);
+    this.#deps.clusterTime?.peerReached(response.reachedTime);
+    if (response.unstopped !== undefined) this.#deps.running?.stopped(response.unstopped);
     if (response.probed.length > 0) this.#deps.onProbed?.(response.probed.slice(0, probesMax));
     const sent = this.#outstanding[response.sequence % outstandingMax];
     // Ignore a response that is too old or matches no heartbeat.

@@ -9,9 +9,16 @@ import { machineOf } from '../../core/layout/machines.ts';
 import type { FrameStream } from '../../env/network.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { Admit } from '../../peer-link/hello.ts';
+import { DowntimeWitness } from '../core/downtime-witness.ts';
+import { clockPeers } from '../core/watched-subset.ts';
 import { StoreWitness } from '../store-witness.ts';
 import { StoredMarks } from '../stored-watermarks.ts';
-import { Heartbeat, type HeartbeatDependencies, type HeartbeatState } from './heartbeat.ts';
+import {
+  Heartbeat,
+  type HeartbeatDependencies,
+  type HeartbeatOptions,
+  type HeartbeatState,
+} from './heartbeat.ts';
 import { HeartbeatServer } from './heartbeat-server.ts';
 import type { AccrualLiveness } from './liveness.ts';
 
@@ -21,7 +28,7 @@ export interface HeartbeatsDependencies
     Required<
       Pick<
         HeartbeatDependencies,
-        'storedMark' | 'outdated' | 'onSetBack' | 'onOutdated' | 'onCopy' | 'onMark'
+        'storedMark' | 'running' | 'outdated' | 'onSetBack' | 'onOutdated' | 'onCopy' | 'onMark'
       >
     > {
   readonly clock: HybridClock;
@@ -62,7 +69,10 @@ export class Heartbeats {
   readonly #events: HeartbeatsEvents;
   readonly #config: Config;
   readonly #marks = new StoredMarks();
+  readonly #downtimes = new DowntimeWitness();
   readonly #listening = new Map<string, Listening>();
+  /** The unmonitored peers whose heartbeats only measure their clocks. See `clockPeers`. */
+  readonly #measuring = new Map<string, Listening>();
   readonly #farAhead = new Set<string>();
   readonly #state: Required<HeartbeatState>;
   readonly #server: HeartbeatServer;
@@ -74,14 +84,22 @@ export class Heartbeats {
     this.#deps = dependencies;
     this.#events = events;
     this.#config = config;
-    const { env, hello, layout, clock, outdated, onMismatch, storedMark, onMark } = dependencies;
+    const { env, hello, layout, clock, clusterTime, outdated, onMismatch, storedMark, onMark } = dependencies;
     this.#isReachable = layout.others.every((member) => machineOf(member) === machineOf(layout.self));
     for (const known of dependencies.knownMarks) {
       this.#witness.remember(known.replicaId, known.generation, known.mark);
       this.#marks.heard({ ...known, formerReplicaId: 0, openedAtMark: 0 }, known.mark);
     }
     const hybridMicros = (): number => clock.now;
-    this.#state = { hybridMicros, storedMark, onMark, outdated, witness: this.#witness, marks: this.#marks };
+    this.#state = {
+      hybridMicros,
+      clusterTime,
+      storedMark,
+      onMark,
+      outdated,
+      witness: this.#witness,
+      marks: this.#marks,
+    };
     this.#server = new HeartbeatServer({
       ...this.#state,
       env,
@@ -89,6 +107,7 @@ export class Heartbeats {
       isMember: (id) => layout.isMember(id),
       admit: dependencies.admit,
       isUp: dependencies.isUp,
+      downtimes: this.#downtimes,
       onMismatch,
       probe: (node, done) => {
         // Use a shorter timeout than the requester does, so that a negative result reaches the requester in time. A requester that
@@ -104,23 +123,36 @@ export class Heartbeats {
 
   /** Starts and stops heartbeats to match the detector's monitored peers and their current addresses. */
   follow(): void {
-    const { layout, detector, clusterTime } = this.#deps;
-    const voters = layout.others.filter(
-      (member) => detector.watched.has(member.id) && machineOf(member) !== machineOf(layout.self),
-    );
+    const { layout, detector, clusterTime, isUp } = this.#deps;
+    const watched = layout.others.filter(({ id }) => detector.watched.has(id));
+    const measured = clockPeers(layout.self, layout.others, watched);
+    const voters = Map.groupBy([...watched, ...measured], machineOf);
+    voters.delete(machineOf(layout.self));
+    // The detector may never hear that an unmonitored peer is down, so its link must be connected too.
+    const mayBeUp = ({ id }: MemberConfig): boolean =>
+      detector.watched.has(id) ? detector.isUp(id) : isUp(id);
     clusterTime.follow({
-      machines: new Set(voters.map(machineOf)),
-      isAnyUp: () => voters.some(({ id }) => detector.isUp(id)),
+      machines: new Set(voters.keys()),
+      isUp: (machine) => voters.get(machine)?.some(mayBeUp) === true,
     });
-    for (const [node, { member, heartbeat }] of [...this.#listening]) {
-      if (detector.watched.has(node) && hasSameAddress(member, layout)) continue;
-      this.#listening.delete(node);
+    this.#keep(this.#listening, watched, (member) => this.#heartbeatTo(member));
+    this.#keep(this.#measuring, measured, (member) => this.#clockHeartbeatTo(member));
+  }
+
+  #keep(
+    open: Map<string, Listening>,
+    wanted: readonly MemberConfig[],
+    to: (member: MemberConfig) => Heartbeat,
+  ): void {
+    for (const [node, { member, heartbeat }] of [...open]) {
+      if (wanted.some(({ id }) => id === node) && hasSameAddress(member, this.#deps.layout)) continue;
+      open.delete(node);
       heartbeat.close();
     }
-    for (const member of layout.others) {
-      if (this.#listening.has(member.id) || !detector.watched.has(member.id)) continue;
-      const heartbeat = this.#heartbeatTo(member);
-      this.#listening.set(member.id, { member, heartbeat });
+    for (const member of wanted) {
+      if (open.has(member.id)) continue;
+      const heartbeat = to(member);
+      open.set(member.id, { member, heartbeat });
       if (this.#isRunning) heartbeat.start();
     }
   }
@@ -128,18 +160,19 @@ export class Heartbeats {
   /** Forgets a former member. `StoreWitness` keeps tracking that member's store, which could rejoin under another node ID. */
   forget(node: NodeId): void {
     this.#marks.forget(node);
+    this.#downtimes.forget(node);
     this.#server.acceptor.closeNonMembers();
   }
 
   start(): void {
     this.#isRunning = true;
-    for (const { heartbeat } of this.#listening.values()) heartbeat.start();
+    for (const { heartbeat } of [...this.#listening.values(), ...this.#measuring.values()]) heartbeat.start();
   }
 
   close(): void {
     // Close the server first, because closing a heartbeat reports its pending probes as failed.
     this.#server.acceptor.closeAll();
-    for (const { heartbeat } of this.#listening.values()) heartbeat.close();
+    for (const { heartbeat } of [...this.#listening.values(), ...this.#measuring.values()]) heartbeat.close();
   }
 
   accept(stream: FrameStream): void {
@@ -151,7 +184,7 @@ export class Heartbeats {
     this.#deps.outdated(peer) ?? this.#witness.setBack(peer);
 
   redial(node: NodeId): void {
-    this.#listening.get(node)?.heartbeat.redial();
+    (this.#listening.get(node) ?? this.#measuring.get(node))?.heartbeat.redial();
   }
 
   /** Returns the heartbeat connection to a peer, or none if the peer is unmonitored. */
@@ -190,16 +223,30 @@ export class Heartbeats {
     return this.#marks.of(node);
   }
 
-  #heartbeatTo(member: MemberConfig): Heartbeat {
-    const { id, host, peerPort } = member;
-    const { env, network, hello, clock, detector, onSetBack, onOutdated, onCopy } = this.#deps;
-    const { peers, heartbeat, failureDetector } = this.#config;
+  #clockHeartbeatTo(member: MemberConfig): Heartbeat {
+    const { env, network, hello, clusterTime } = this.#deps;
     return new Heartbeat(
       {
         network,
         env,
         hello,
         ...this.#state,
+        onResponse: ({ clock }) => clusterTime.heard(machineOf(member), clock),
+      },
+      this.#optionsFor(member),
+    );
+  }
+
+  #heartbeatTo(member: MemberConfig): Heartbeat {
+    const { id } = member;
+    const { env, network, hello, clock, detector, running, onSetBack, onOutdated, onCopy } = this.#deps;
+    return new Heartbeat(
+      {
+        network,
+        env,
+        hello,
+        ...this.#state,
+        running,
         onProbed: (results) => {
           for (const { nodeId, reachable } of results) detector.probed(nodeId, id, reachable);
         },
@@ -226,16 +273,21 @@ export class Heartbeats {
           detector.channelBroken(id, 'control', reason, end === 'rejected');
         },
       } satisfies Required<HeartbeatDependencies>,
-      {
-        peer: id,
-        address: { host, port: peerPort },
-        intervalMs: heartbeat.intervalMs,
-        // This is about as long as a peer can be silent before it becomes suspect.
-        silentMsMax: failureDetector.acceptablePauseMs + 2 * heartbeat.intervalMs,
-        backoffMsMin: peers.reconnectMs,
-        backoffMsMax: Math.min(2_000, peers.reconnectMsMax),
-      },
+      this.#optionsFor(member),
     );
+  }
+
+  #optionsFor({ id, host, peerPort }: MemberConfig): HeartbeatOptions {
+    const { peers, heartbeat, failureDetector } = this.#config;
+    return {
+      peer: id,
+      address: { host, port: peerPort },
+      intervalMs: heartbeat.intervalMs,
+      // This is about as long as a peer can be silent before it becomes suspect.
+      silentMsMax: failureDetector.acceptablePauseMs + 2 * heartbeat.intervalMs,
+      backoffMsMin: peers.reconnectMs,
+      backoffMsMax: Math.min(2_000, peers.reconnectMsMax),
+    };
   }
 }
 

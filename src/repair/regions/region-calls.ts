@@ -8,7 +8,7 @@ import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import type { PartitionState } from '../../core/partition-state.ts';
 import { Origin } from '../../gen/kindred/peer/v1/peer.ts';
 import type { ReplyBody } from '../../peer-link/peer-calls.ts';
-import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
+import type { PeerCallHandlers, PeerResponse } from '../../peer-link/served-calls.ts';
 import { notSynced, stateFields } from '../../peer-link/state-fields.ts';
 import type { StoreState } from '../store-state.ts';
 import type { BarrierSteps } from './barrier-steps.ts';
@@ -23,6 +23,12 @@ function statedRead(reply: Reply, state: PartitionState, isRepair: boolean): Rep
   if (reply.$case !== 'stored') return reply;
   if (state === 'empty' && !isRepair) return notSynced;
   return { $case: 'stored', value: { ...reply.value, ...stateFields[state] } };
+}
+
+function statedMerge(response: PeerResponse, state: PartitionState): PeerResponse {
+  const stated = (reply: ReplyBody): ReplyBody =>
+    reply.$case === 'merged' ? { $case: 'merged', value: { ...reply.value, ...stateFields[state] } } : reply;
+  return 'after' in response ? { ...response, reply: stated(response.reply) } : stated(response);
 }
 
 interface RegionCallsDependencies {
@@ -52,7 +58,12 @@ export function withRegionCalls(
       // A new store must not postpone its exchanges, because quorum reads wait for them.
       if (call.origin === Origin.ORIGIN_HINT && storeState.isComplete)
         backlog.received(context.node, call.record.length);
-      return merge(call, context);
+      const response = merge(call, context);
+      const state = storeState.ofKey(call.key);
+      if (state === 'complete') return response;
+      return response instanceof Promise
+        ? response.then((later) => statedMerge(later, state))
+        : statedMerge(response, state);
     },
     listLeaf: async (call, context) => {
       const reply = await listLeaf(call, context);

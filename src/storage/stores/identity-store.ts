@@ -8,6 +8,7 @@
 
 import type { FoundingRecord } from '../../core/cluster-uid.ts';
 import type { NodeId, ReplicaId } from '../../core/identity.ts';
+import { Downtimes, type RunningReading } from '../core/downtimes.ts';
 import { RunningTime } from '../core/running-time.ts';
 import type { EngineError, StorageEngine } from '../engine.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
@@ -41,6 +42,7 @@ export class IdentityStore {
   readonly epochs: EpochLease;
   /** The total time that this store has been in service, across restarts. It is persisted with the clock watermark. */
   readonly running: RunningTime;
+  readonly downtimes: Downtimes;
   /** The peer addresses that were on disk at startup. See `savePeerAddresses`. */
   readonly peerAddresses: string | undefined;
   /** The members' releases that were on disk at startup. */
@@ -58,6 +60,7 @@ export class IdentityStore {
   readonly #commit: GroupCommit;
   #highWaterMicros: number;
   #storedMark: number;
+  #storedRunningMs = 0;
   #bufferedDots: Promise<void> | undefined;
   #former: FormerStore | undefined;
   #bornMark: number;
@@ -119,6 +122,7 @@ export class IdentityStore {
     this.#storedMark = stored.highWaterMicros;
     const { clock } = deps.env;
     this.running = new RunningTime(() => clock.monotonicMs(), stored.runningMs, clock.skippedMs?.bind(clock));
+    this.downtimes = new Downtimes(stored.downtimes);
     this.#bornMark = stored.bornMark;
     this.#awaitsFirstWatermark = opened.isNew;
     this.#former =
@@ -286,7 +290,8 @@ export class IdentityStore {
     if (micros <= this.#highWaterMicros) return;
     this.#highWaterMicros = micros;
     // Queue the running time first, so that it shares the watermark's fsync. If this write fails, the watermark write fails too.
-    this.#write('running', number64(this.running.now()));
+    const runningMs = this.running.now();
+    this.#write('running', number64(runningMs));
     if (this.#awaitsFirstWatermark) {
       this.#awaitsFirstWatermark = false;
       this.#bornMark = micros;
@@ -294,6 +299,18 @@ export class IdentityStore {
     }
     await this.#commit.write(put(this.#crc32, 'high-water', number64(micros)), { sync: true });
     if (micros > this.#storedMark) this.#storedMark = micros;
+    this.#storedRunningMs = Math.max(this.#storedRunningMs, runningMs);
+  }
+
+  /** The running time that this process has made durable, or 0. No later process resumes below it. */
+  get storedRunningMs(): number {
+    return this.#storedRunningMs;
+  }
+
+  /** See `Downtimes.add`. */
+  noteDowntime(unstopped: RunningReading): void {
+    if (this.downtimes.add(unstopped, this.running.now()))
+      this.#write('downtimes', new TextEncoder().encode(this.downtimes.text));
   }
 
   /** The latest durable clock watermark. Peers remember this value, and treat a lower one as evidence of a rollback. */

@@ -4,6 +4,7 @@ import { brokenAddresses } from './broken-addresses.ts';
 import { brokenBackups } from './broken-backups.ts';
 import { brokenCaches } from './broken-caches.ts';
 import { brokenCausality } from './broken-causality.ts';
+import { brokenClocks } from './broken-clocks.ts';
 import { brokenCombinations } from './broken-combinations.ts';
 import { brokenCoordination } from './broken-coordination.ts';
 import { brokenDataTypes } from './broken-data-types.ts';
@@ -41,6 +42,7 @@ export const allBrokenVersions: readonly BrokenVersion[] = [
   ...brokenRegions,
   ...brokenCombinations,
   ...brokenExpiry,
+  ...brokenClocks,
 ];
 
 /** Throws for an unknown name, and lists the valid ones. */

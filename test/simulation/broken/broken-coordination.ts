@@ -29,8 +29,8 @@ export const brokenCoordination: readonly BrokenVersion[] = [
     patches: [
       {
         file: writeCore,
-        was: 'if (held >= responses) continue;',
-        becomes: 'if (this.acked >= responses - 1 && this.acked > 0) continue;',
+        was: 'if (this.#meets(group, heldBits & bits)) continue;',
+        becomes: 'if (this.acked >= group.responses - 1 && this.acked > 0) continue;',
       },
     ],
   },

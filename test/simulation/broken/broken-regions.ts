@@ -110,7 +110,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [
       {
         file: relay,
-        was: 'if (--silent === 0 || copies.length >= wanted) resolve(relayed([...copies]));',
+        was: 'if (--silent === 0 || reliable >= wanted) resolve(relayed([...copies]));',
         becomes: 'resolve(relayed([own, ...neighbors.replicas.map((node) => ({ node, synced: sync }))]));',
       },
     ],

@@ -166,16 +166,18 @@ describe('after a put with a timestamp in the future, which n3 has missed', () =
     expect(await cluster.get('n2', key)).toEqual(['first']);
   });
 
-  test('timestamps decide if the replica that responds first has lost its disk', async () => {
+  test('a put wins although the replica that responds first has lost its disk', async () => {
     const cluster = await start();
     await putInFuture(cluster);
     await cluster.wipe('n1');
     const copies = cluster.hold(({ from, to }) => from === 'n2' || to === 'n2');
     cluster.node('n1').start();
     await cluster.advance(3_000);
-    await cluster.put('n3', key, 'second');
+    const put = cluster.put('n3', key, 'second');
+    await cluster.advance(200);
     copies.release();
-    expect(await cluster.get('n2', key)).toEqual(['first']);
+    await put;
+    expect(await cluster.get('n2', key)).toEqual(['second']);
   });
 
   test('timestamps decide about a put at ONE', async () => {

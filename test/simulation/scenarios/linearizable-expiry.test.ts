@@ -1,8 +1,9 @@
 /** An expired linearizable value stays expired, and a live one stays alive, whichever replica leads. */
 
 import { expect, test } from 'vitest';
+import { backupRequest } from '../../../src/backup/cluster-facts.ts';
 import { decodeLinearizableRecord } from '../../../src/core/linearizable/linearizable-record-codec.ts';
-import { keyOf, names, ttl } from './harness/requests.ts';
+import { collect, keyOf, names, ttl } from './harness/requests.ts';
 import { locks } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
@@ -57,6 +58,56 @@ test.for([
   expect(await liveCount(cluster)).toBe(keys.length);
   await cluster.advance(1_100);
   expect(await liveCount(cluster)).toBe(0);
+});
+
+test.for(['stop', 'kill', 'powerOff', 'suspend'] as const)(
+  'values expire on time after two rounds of %s, one node at a time',
+  async (fault) => {
+    const { cluster, endMs } = await startWithKeys(180);
+    await cluster.advance(3_000);
+    for (const { id, process } of [...cluster.nodes, ...cluster.nodes]) {
+      if (fault === 'suspend') process.suspend();
+      else await cluster[fault](id);
+      await cluster.advance(10_000);
+      if (fault === 'suspend') process.resume();
+      else await cluster.start(id);
+      await cluster.advance(3_000);
+    }
+    await cluster.advance(endMs - 1_000 - cluster.nowMs);
+    expect(await liveCount(cluster)).toBe(keys.length);
+    await cluster.advance(1_300);
+    expect(await liveCount(cluster)).toBe(0);
+  },
+);
+
+test("a leader's downtime doesn't shorten the lives of later values", async () => {
+  const { cluster } = await startWithKeys(1);
+  await cluster.advance(3_000);
+  await pauseLeader(cluster);
+  await cluster.advance(5_000);
+  for (const key of keys) await cluster.put(follower, key, 'w', ttl(15));
+  await expectLeader(cluster, leader);
+  await cluster.advance(14_000);
+  for (const key of keys) expect(await cluster.get(leader, key)).toEqual(['w']);
+});
+
+test('scans and backups have the values that are alive by their age, although the clocks say otherwise', async () => {
+  const { cluster } = await startWithKeys(60);
+  for (const { process } of cluster.nodes) process.clock.jump(600e6);
+  await cluster.advance(10_000);
+  const { keyValue, exports, process } = cluster.node(follower);
+  const scanned = async () =>
+    (await collect(keyValue.scan({ range: { bucket: 'locks' } }))).flatMap(({ rows }) => rows);
+  expect(await scanned()).toHaveLength(keys.length);
+  const records = (await collect(exports.export(backupRequest('locks', {})))).flatMap(
+    ({ records }) => records,
+  );
+  const leftSeconds = records.map(
+    ({ versions }) => (versions[0]?.version?.expireTime?.seconds ?? 0) - process.clock.wallMicros() / 1e6,
+  );
+  expect(leftSeconds).toEqual(keys.map(() => expect.closeTo(50, -1)));
+  await cluster.advance(51_000);
+  expect(await scanned()).toEqual([]);
 });
 
 test("a put that keeps the expiry doesn't add the leader's downtime to it", async () => {

@@ -3,12 +3,13 @@
 /** A store that replaces a lost one has forgotten the writes that the node acknowledged, so a quorum can't rely on it yet. */
 
 import { expect, test } from 'vitest';
-import { ConsistencyLevel } from '../../../src/gen/kindred/v1/types.ts';
+import { ConsistencyLevel, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
 import { at, collect, names } from './harness/requests.ts';
 import { locks, noAntiEntropy } from './harness/settings.ts';
 import { type ClusterOptions, SimulatedCluster } from './harness/simulated-cluster.ts';
 
 const keys = names(6);
+const latest = { name: 'latest', conflict_policy: 'last-write-wins' };
 
 /** Returns a cluster in which n1 and n2 acknowledged the keys, n3 never got them, and n1 has lost its disk but not started yet. */
 async function afterLoss(options: ClusterOptions = {}): Promise<SimulatedCluster> {
@@ -49,7 +50,7 @@ test('quorum reads fail while the only copy is unreachable, and survive a failur
   }
   expect(cluster.node('n1').alarms).toContain("this node's new store has not synced with n2");
 
-  await cluster.put('n3', 'new', 'w');
+  await cluster.put('n1', 'new', 'w', at('one'));
   expect(await cluster.get('n1', 'new', at('one'))).toEqual(['w']);
   const fallback = [ConsistencyLevel.CONSISTENCY_LEVEL_ONE];
   expect(await cluster.get('n1', 'new', at('quorum', { fallback }))).toEqual(['w']);
@@ -59,6 +60,55 @@ test('quorum reads fail while the only copy is unreachable, and survive a failur
   await cluster.kill('n2');
   for (const key of keys) expect(await cluster.get('n3', key)).toEqual(['v']);
   expect(cluster.node('n1').alarms).not.toContain('new store has not synced');
+});
+
+test.each(['n1', 'n3'])(
+  'quorum writes through %s fail until every other replica knows the new store',
+  async (via) => {
+    const cluster = await afterLoss({ buckets: [{ name: 'default' }, latest] });
+    await cluster.kill('n2');
+    await cluster.start('n1', 'n3');
+    const failure = (writeOutcome: WriteOutcome) => ({
+      message: expect.stringContaining('n1 has a new data directory'),
+      detail: { writeOutcome },
+    });
+    await expect(cluster.put(via, 'k0', 'w')).rejects.toMatchObject(
+      failure(WriteOutcome.WRITE_OUTCOME_NOT_APPLIED),
+    );
+    await expect(cluster.put(via, 'latest:k', 'w')).rejects.toMatchObject(
+      failure(WriteOutcome.WRITE_OUTCOME_UNKNOWN),
+    );
+
+    await cluster.start('n2');
+    for (const key of ['k0', 'latest:k']) await cluster.put(via, key, 'w');
+    await cluster.advance(15_000);
+    await cluster.kill('n2');
+    for (const key of ['k0', 'latest:k']) await cluster.put(via, key, 'x');
+  },
+);
+
+test('a write from another region relies on no new store, and needs no extra round trip', async () => {
+  const regions = { eu: 3, us: 3 };
+  const cluster = await SimulatedCluster.start({
+    regions,
+    roundTripMs: 100,
+    buckets: [{ ...latest, copies: regions }],
+  });
+  await cluster.wipe('us1');
+  cluster.hold(({ call }) => call.$case === 'readTree');
+  cluster.node('us1').start();
+  await cluster.advance(10_000);
+  for (const key of names(12, 'latest:k')) {
+    const startMs = cluster.nowMs;
+    await cluster.put('eu1', key, 'v', at('each-quorum'));
+    expect(cluster.nowMs - startMs).toBeLessThan(150);
+  }
+  cluster.node('us2').kill();
+  await cluster.advance(5_000);
+  for (const key of names(12, 'latest:k'))
+    await expect(cluster.put('eu1', key, 'w', at('each-quorum'))).rejects.toThrow(
+      'us1 has a new data directory',
+    );
 });
 
 test('an operator can accept reads that may miss writes', async () => {
@@ -104,17 +154,19 @@ test('a new store raises an alarm from its start until it can vote on linearizab
 });
 
 test('quorum reads do not rely on a disk that returns after the node has run without it', async () => {
-  const cluster = await SimulatedCluster.start({ settings: noAntiEntropy });
+  const cluster = await SimulatedCluster.start();
   const { disk } = cluster.node('n3');
   await cluster.advance(2_000);
   await cluster.stop('n3');
   const unmounted = disk.copy();
   disk.wipe();
   await cluster.start('n3');
+  await cluster.advance(15_000);
   await cluster.kill('n2');
   await cluster.put('n3', 'k', 'v');
   await cluster.stop('n3');
   disk.restore(unmounted, { keepsMarks: true });
+  cluster.hold(({ call }) => call.$case === 'readTree');
   await cluster.start('n3');
   await cluster.advance(1_000);
   await cluster.kill('n1');

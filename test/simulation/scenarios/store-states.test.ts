@@ -81,6 +81,7 @@ const stores: Record<string, (cluster: SimulatedCluster, n1: SimulatedNode) => P
     const unmounted = disk.copy();
     disk.wipe();
     await cluster.start('n1');
+    await cluster.until(() => isStrictlyReady(cluster.node('n1')));
     await writeWithoutN3(cluster);
     disk.restore(unmounted, { keepsMarks: true });
   },
@@ -370,7 +371,7 @@ test('a returned store without its mark folder waits for the node that has seen 
   const unmounted = n1.disk.copy();
   n1.disk.wipe();
   await cluster.start('n1');
-  await cluster.put('n1', 'k', 'v');
+  await cluster.put('n1', 'k', 'v', at('one'));
   await cluster.stop('n1', 'n2');
   n1.disk.restore(unmounted, { keepsMarks: false });
   for (const node of cluster.select('n1', 'n3')) node.start();
@@ -381,7 +382,7 @@ test('a returned store without its mark folder waits for the node that has seen 
   expect(await cluster.get('n3', 'k')).toEqual(['v']);
 });
 
-test('a returned store is trusted until it meets a node that has seen its replacement', {
+test('a replacement acknowledges no quorum write that its returning predecessor could hide', {
   tags: 'slow',
 }, async () => {
   const cluster = await SimulatedCluster.start();
@@ -390,12 +391,12 @@ test('a returned store is trusted until it meets a node that has seen its replac
   const unmounted = n1.disk.copy();
   n1.disk.wipe();
   await cluster.start('n1');
-  await cluster.put('n1', 'k', 'v');
+  const { context } = await cluster.node('n1').keyValue.get({ key: keyOf('k'), ...at('one') });
+  const informed = { causality: { $case: 'context', value: context } } as const;
+  await expect(cluster.put('n1', 'k', 'v', informed)).rejects.toThrow('n1 has a new data directory');
   await cluster.stop('n1', 'n2');
   n1.disk.restore(unmounted, { keepsMarks: true });
   // These two disks are exactly as they would be after an ordinary restart, in which they must serve reads.
   await cluster.start('n1', 'n3');
   expect(await cluster.get('n3', 'k')).toEqual([]);
-  await cluster.start('n2');
-  expect(await cluster.get('n3', 'k')).toEqual(['v']);
 });

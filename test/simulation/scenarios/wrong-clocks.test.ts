@@ -11,7 +11,10 @@ import {
 } from '../../../src/core/linearizable/revision-floor.ts';
 import { BlindWrite, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
 import { advanceRevisions } from '../../../src/reconfiguration/core/change-bucket.ts';
-import { at, collect, ifAbsent, increment, keyOf, ttl } from './harness/requests.ts';
+import { clusterId } from '../world/node-config.ts';
+import { OpenWatch } from './harness/open-watch.ts';
+import { at, collect, ifAbsent, increment, keyOf, names, ttl } from './harness/requests.ts';
+import { routedCluster } from './harness/routed-cluster.ts';
 import { locks, noAntiEntropy, shortGrace } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
@@ -267,11 +270,113 @@ test('exception: a majority of wrong clocks decides when values expire', async (
   expect(await cluster.get('n1', 'k')).toEqual([]);
 });
 
-test('exception: each of two machines uses its own clock', async () => {
+test('two machines whose clocks are far apart both reject what depends on the time', async () => {
   cluster = await SimulatedCluster.start({ nodes: 2, replication: 2 });
-  await jump(hourMicros, 'n2');
+  const add = (via: string) =>
+    cluster.node(via).keyValue.update({ key: keyOf('visits'), changes: increment(), ttl: { seconds: 600 } });
   await cluster.put('n1', 'k', 'v', ttl(600));
-  expect([await cluster.get('n1', 'k'), await cluster.get('n2', 'k')]).toEqual([['v'], []]);
+  await add('n1');
+  await jump(hourMicros, 'n2');
+  for (const via of cluster.ids) {
+    await expect(cluster.get(via, 'k')).rejects.toMatchObject(inDoubt);
+    await expect(add(via)).rejects.toMatchObject(inDoubt);
+    await cluster.put(via, 'lasting', 'v');
+  }
+  await jump(-hourMicros, 'n2');
+  expect([await cluster.get('n2', 'k'), await cluster.get('n2', 'visits')]).toEqual([['v'], ['1']]);
+});
+
+test.each([0, hourMicros, -hourMicros])(
+  'one of two machines keeps serving TTLs after the other has gone down with its clock off by %d µs',
+  async (byMicros) => {
+    cluster = await SimulatedCluster.start({ nodes: 2, replication: 2 });
+    await jump(byMicros, 'n2');
+    await cluster.kill('n2');
+    await cluster.put('n1', 'k', 'v', { ...ttl(60), ...at('one') });
+    await cluster.restart('n1');
+    expect(await cluster.get('n1', 'k', at('one'))).toEqual(['v']);
+    await cluster.advance(60_000);
+    expect(await cluster.get('n1', 'k', at('one'))).toEqual([]);
+  },
+);
+
+test('a node that has booted alone with its clock ahead keeps no trace of it', async () => {
+  cluster = await SimulatedCluster.start({
+    buckets: [{ name: 'default' }, { name: 'single', replication: 1 }],
+  });
+  const keys = names(12, 'single:k');
+  const owners = await Promise.all(keys.map((key) => cluster.replicas(key)));
+  const value = keyOf(keys[owners.flat().indexOf('n3')] as string);
+  await cluster.stop(...cluster.ids);
+  await jump(hourMicros, 'n3');
+  await cluster.start('n3');
+  const watch = OpenWatch.synced(cluster.node('n3'), { target: { $case: 'key', value } });
+  await (await watch).close();
+  await cluster.advance(5_000);
+  await cluster.stop('n3');
+  await jump(-hourMicros, 'n3');
+  await cluster.start(...cluster.ids);
+  await cluster.put('n3', 'k', 'v');
+  const { versions } = await cluster.node('n3').keyValue.get({ key: keyOf('k') });
+  expect(Math.abs((versions[0]?.writtenAt?.seconds ?? 0) - nowSeconds())).toBeLessThan(2);
+});
+
+/** Pauses the machine n3 with both of its clocks, briefly enough for its connections to last. Its wall clock stays behind. */
+async function pause(): Promise<void> {
+  const { process } = cluster.node('n3');
+  process.setFrozen(true);
+  await cluster.advance(3_000);
+  process.setFrozen(false);
+}
+
+/** The heartbeats are too rare to reveal a pause in time. */
+const rareHeartbeats = {
+  heartbeat: { interval_ms: 10_000 },
+  failure_detector: { acceptable_pause_ms: 20_000 },
+};
+
+test('a paused node learns the time from the responses to a quorum read', async () => {
+  cluster = await SimulatedCluster.start({ settings: rareHeartbeats });
+  await cluster.put('n1', 'k', 'v', { ...ttl(2), ...at('all') });
+  await pause();
+  expect(await cluster.get('n3', 'k')).toEqual([]);
+});
+
+test('a paused node does not count a TTL from the time at which it stopped', async () => {
+  cluster = await SimulatedCluster.start({ settings: rareHeartbeats });
+  await pause();
+  await expect(cluster.put('n3', 'k', 'v', ttl(2))).rejects.toMatchObject({
+    ...inDoubt,
+    detail: { writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED },
+  });
+  await cluster.put('n3', 'k', 'v', ttl(2));
+  expect(await cluster.get('n1', 'k')).toEqual(['v']);
+});
+
+test('a paused node learns the time from the heartbeats of one peer while the other is down', async () => {
+  cluster = await SimulatedCluster.start();
+  await cluster.put('n1', 'k', 'v', { ...ttl(10), ...at('all') });
+  const endMs = cluster.nowMs + 10_000;
+  await cluster.kill('n2');
+  await pause();
+  await cluster.advance(endMs + 200 - cluster.nowMs);
+  expect(await cluster.get('n3', 'k', at('one'))).toEqual([]);
+});
+
+test('every shard measures enough machines to overrule its own clock, however uneven they are', async () => {
+  const members = Object.entries({ a: 6, b: 6, c: 2 }).map(([id, shards]) => ({ id, host: id, shards }));
+  const settings = {
+    cluster: { id: clusterId, partitions: 32 },
+    failure_detector: { watched_max: 4 },
+    members,
+  };
+  cluster = routedCluster({ nodes: 0, settings });
+  for (const { id, shards } of members)
+    for (const shard of names(shards, `${id}-`)) cluster.addMachine(shard);
+  await cluster.start(...cluster.ids);
+  await cluster.put('c-0', 'k', 'v', ttl(600));
+  await jump(hourMicros, ...names(6, 'a-'));
+  for (const via of cluster.ids) expect(await cluster.get(via, 'k'), via).toEqual(['v']);
 });
 
 test('exception: a node that has been alone since it started uses its own clock', async () => {

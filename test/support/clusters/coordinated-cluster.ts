@@ -119,6 +119,7 @@ export class CoordinatedCluster {
           missed: (node, _key, record, sync) => this.missed.push({ node, record, sync }),
           markOf: (node) => node.charCodeAt(0),
         },
+        storeState: { ofKey: () => 'complete' },
         slow: noSlowNodes,
         disk: idleDisk,
         onBypass: () => {},
