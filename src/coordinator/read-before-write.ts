@@ -65,15 +65,7 @@ export async function readBeforeWrite(
   const step = minContext !== undefined ? 'findContext' : 'optionalRead';
   const readMs = isStrict && minContext === undefined ? leftMs * requiredShare : timeFor(step, leftMs);
   const reading = { bucket, recordKey, minContext, deadlineMs: nowMs + readMs };
-  const reads = deps.readsFor(operation);
-  let result = await reads.peek(reading, placed, levels, 'complete');
-  // A new store accepts writes before it serves reads.
-  const needsNewStores =
-    result.kind === 'unmet' &&
-    (result.core.distrusted.length > 0 || result.core.failures.some(({ reason }) => reason === 'syncing'));
-  if (needsNewStores)
-    result = await reads.peek(reading, placed, levels, need.acceptsReplacedDisk ? 'any' : 'syncing');
-  const { kind, core } = result;
+  const { kind, core } = await deps.readsFor(operation).peek(reading, placed, levels);
   if (kind === 'wrong-layout' && !(await lists.waitForNewerMap(placed, deadlineMs)))
     throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
   const isMet = kind === 'answer' || kind === 'context-not-reached';
@@ -82,7 +74,7 @@ export async function readBeforeWrite(
     if (core.behind().length > 0) repairs.later(bucket, recordKey);
     throw readFailure(kind, core, alive, 'not-applied');
   }
-  const hasQuorum = isMet && !needsNewStores && (isStrict || core.hasResponses(quorum));
+  const hasQuorum = isMet && (isStrict || core.hasResponses(quorum));
   return {
     peers: hasQuorum ? 'quorum' : 'asked',
     found: core.holdsMerge(self) ? undefined : core.merged,

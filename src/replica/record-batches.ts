@@ -33,6 +33,10 @@ export interface RecordBatchCalls {
 
 const noDigest = new Uint8Array(0);
 const expired = replicaError(ReplicaError_Kind.KIND_EXPIRED, 'the disk did not return the records in time');
+const backlogged = replicaError(
+  ReplicaError_Kind.KIND_OVERLOADED,
+  'the disk is too far behind to accept more writes',
+);
 const corrupt = replicaError(ReplicaError_Kind.KIND_RECORD_DAMAGED, 'a stored record failed its checksum');
 
 export function recordBatchCalls(dependencies: RecordBatchesDependencies): RecordBatchCalls {
@@ -62,13 +66,11 @@ export function recordBatchCalls(dependencies: RecordBatchesDependencies): Recor
       whenRead(
         call.entries.map(({ key }) => key),
         context,
-        () =>
-          disk.isBacklogged
-            ? replicaError(
-                ReplicaError_Kind.KIND_OVERLOADED,
-                'the disk is too far behind to accept more writes',
-              )
-            : merge(dependencies, call, context.mapVersion),
+        () => {
+          // Only the response to a single merge says how far a quorum can rely on it.
+          if (!call.entries.every(({ key }) => isReliable(storeState.ofKey(key)))) return notSynced;
+          return disk.isBacklogged ? backlogged : merge(dependencies, call, context.mapVersion);
+        },
       ),
   };
 }

@@ -90,6 +90,7 @@ const names = [
   'founding-record',
   'founding-votes',
   'has-crdts',
+  'downtimes',
 ] as const;
 export type IdentityName = (typeof names)[number];
 
@@ -130,6 +131,8 @@ export interface StoredIdentity {
   readonly peerReleases: string | undefined;
   /** Where this store and its peers have run (membership/core/address-history.ts). */
   readonly addressHistory: string | undefined;
+  /** The downtimes that peers have measured (storage/core/downtimes.ts). */
+  readonly downtimes?: string | undefined;
   readonly hasHeldCrdts: boolean;
 }
 
@@ -227,6 +230,7 @@ export async function readIdentity(
       : undefined,
     foundingVotes: present.has('founding-votes') ? text('founding-votes') : undefined,
     addressHistory: values.has('address-history') ? text('address-history') : undefined,
+    downtimes: values.has('downtimes') ? text('downtimes') : undefined,
   };
 }
 
