@@ -1,10 +1,13 @@
 /** Builds the coordinator, and the relay that passes writes from other regions on to the replicas in this one. */
 
 import type { NodeContext } from '../context/node-context.ts';
-import type { Membership } from '../membership/build-membership.ts';
+import type { ClusterState, Membership } from '../membership/build-membership.ts';
 import { SiblingAlarm } from '../observe/sibling-alarm.ts';
 import type { RecordAccess, ReplicaParts } from '../replica/build-replica.ts';
 import { type RecordBatchCalls, recordBatchCalls } from '../replica/record-batches.ts';
+import { ClaimKeeper } from './claims/claim-keeper.ts';
+import { Claims } from './claims/claims.ts';
+import { LocalClaims } from './claims/local-claims.ts';
 import { Coordinator, type CoordinatorDependencies } from './coordinator.ts';
 import { LocalReplica, type LocalReplicaDependencies } from './local-replica.ts';
 import { RegionRelay } from './region-relay.ts';
@@ -17,6 +20,9 @@ export interface CoordinatorFeature {
   readonly coordinator: Coordinator;
   readonly relay: RegionRelay;
   readonly batchCalls: RecordBatchCalls;
+  readonly claims: Claims;
+  readonly claimKeeper: ClaimKeeper;
+  readonly claimCalls: LocalClaims['calls'];
 }
 
 /** What the coordinator needs from the repair feature. */
@@ -27,7 +33,7 @@ type RepairHooks = Pick<CoordinatorDependencies, 'hints' | 'discardCorrupt'> &
 const repairsMax = 10_000;
 
 export function buildCoordinator(
-  node: NodeContext & ReplicaParts & RecordAccess & Membership,
+  node: NodeContext & ReplicaParts & RecordAccess & ClusterState & Membership,
   { hints, discardCorrupt, storeState }: RepairHooks,
 ): CoordinatorFeature {
   const { self, env, log, metrics, layout, records, peers } = node;
@@ -42,6 +48,10 @@ export function buildCoordinator(
     onUnexpected,
   });
   const batchCalls = recordBatchCalls({ ...node, disk, storeState });
+  const claimKeeper = new ClaimKeeper(node);
+  const { table } = claimKeeper;
+  const localClaims = new LocalClaims({ clock: node.clock, table, records, storeState, peers });
+  const claims = new Claims({ env, table, local: localClaims, peers });
   const siblingAlarm = new SiblingAlarm({
     monotonicMs: () => env.clock.monotonicMs(),
     count: (bucket) => metrics.manySiblings(bucket).add(),
@@ -57,6 +67,7 @@ export function buildCoordinator(
       clientOf: replicaClients(layout, local, (peer) => peers.link(peer)),
       replica: node.replica,
       storeState,
+      claims,
       hints,
       batches: replicaBatches({
         self,
@@ -80,5 +91,5 @@ export function buildCoordinator(
   );
   const repairLater = coordinator.repairLater.bind(coordinator);
   const relay = new RegionRelay({ clock: env.clock, layout, records, peers, hints, storeState, repairLater });
-  return { local, coordinator, relay, batchCalls };
+  return { local, coordinator, relay, batchCalls, claims, claimKeeper, claimCalls: localClaims.calls };
 }

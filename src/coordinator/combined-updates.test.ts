@@ -63,6 +63,11 @@ class SlowCounter extends CoordinatedCluster {
     return running;
   }
 
+  /** Waits until the record has been queued for the disk this often. */
+  written(count: number) {
+    return expect.poll(() => this.disk.length, { interval: 1 }).toBe(count);
+  }
+
   add(amount = 1n, ...more: [Partial<WriteOperation>?, Partial<UpdateIntent>?]) {
     return this.update([{ path: [], type: 'count', change: amount }], ...more);
   }
@@ -76,30 +81,35 @@ test('updates that arrive while the disk is busy share one write, and each retur
   const cluster = new SlowCounter();
   const first = cluster.add();
   const others = Array.from({ length: 20 }, () => cluster.add());
-  expect(cluster.disk.length).toBe(1);
+  await cluster.written(1);
   cluster.disk[0]?.resolve();
   expect(countOf(await cluster.end(first))).toBe(1n);
-  await expect.poll(() => cluster.disk.length).toBe(2);
+  await cluster.written(2);
   cluster.disk[1]?.resolve();
   const responses = (await cluster.end(Promise.all(others))) as readonly WriteResult[];
   expect(responses.map(countOf)).toEqual(others.map((_, index) => BigInt(index + 2)));
   expect(responses.map((response) => response.kind === 'written' && response.dot.counter)).toEqual(
     others.map((_, index) => index + 2),
   );
-  expect(cluster.of('b').calls).toEqual(['merge', 'merge']);
+  expect(cluster.of('b').calls.filter((call) => call !== 'read')).toEqual([
+    'digest',
+    'merge',
+    'digest',
+    'merge',
+  ]);
   // No state is kept for an idle key.
   const last = cluster.add();
-  expect(cluster.disk.length).toBe(3);
+  await cluster.written(3);
   cluster.disk[2]?.resolve();
   expect(countOf(await cluster.end(last))).toBe(22n);
   // The updates share three timers: two for deadlines, and one for checking the disk.
   expect(cluster.env.timersPending).toBeLessThanOrEqual(3);
 });
 
-test('a full batch starts without waiting for the disk', () => {
+test('a full batch starts without waiting for the disk', async () => {
   const cluster = new SlowCounter();
   for (let count = 0; count < 33; count++) cluster.add();
-  expect(cluster.disk.length).toBe(2);
+  await cluster.written(2);
   expect(cluster.record?.clock[0]?.counter).toBe(33);
 });
 
@@ -109,27 +119,26 @@ test('queued updates are not starved by a stream of other writes', async () => {
   const waits = cluster.add();
   // A touch is applied immediately and is never batched.
   cluster.update([]);
-  expect(cluster.disk.length).toBe(2);
+  await cluster.written(2);
   cluster.disk[0]?.resolve();
-  await expect.poll(() => cluster.disk.length).toBe(3);
+  await cluster.written(3);
   cluster.disk[2]?.resolve();
   expect(countOf(await cluster.end(waits))).toBe(2n);
 });
 
-test('an invalid update fails without affecting its batch, and a retry bypasses the queue', async () => {
+test('an invalid update fails without affecting its batch', async () => {
   const cluster = new SlowCounter();
   const members = ['a', 'b', 'c', 'd'].map((text) => new TextEncoder().encode(text));
   const first = cluster.add();
   const tooMany = cluster.update([{ path: [], type: 'set', change: { add: members, remove: [] } }]);
   const good = cluster.add();
-  const retry = cluster.add(1n, {}, { isRetry: true, requestId: new Uint8Array(16) });
-  for (const disk of cluster.disk) disk.resolve();
+  await cluster.written(1);
+  cluster.disk[0]?.resolve();
   expect(countOf(await cluster.end(first))).toBe(1n);
   expect(await cluster.end(tooMany)).toMatchObject({ kind: 'invalid', reason: 'too-large' });
-  await expect.poll(() => cluster.disk.length).toBe(2);
+  await cluster.written(2);
   cluster.disk[1]?.resolve();
   expect(countOf(await cluster.end(good))).toBe(2n);
-  expect(await cluster.end(retry)).toMatchObject({ kind: 'context-not-reached' });
 });
 
 test('at the deadline, a queued update is not applied and an update being stored has an unknown outcome', async () => {
@@ -141,7 +150,7 @@ test('at the deadline, a queued update is not applied and an update being stored
   const next = [cluster.add(1n, { deadlineMs: now + 1_000 }), cluster.add(1n, { deadlineMs: now + 200 })];
   cluster.disk[0]?.resolve();
   await cluster.end(stored);
-  await expect.poll(() => cluster.disk.length).toBe(2);
+  await cluster.written(2);
   expect(await cluster.end(next[1] as Promise<unknown>)).toEqual({ kind: 'expired', outcome: 'unknown' });
   cluster.disk[1]?.resolve();
   expect(countOf(await cluster.end(next[0] as Promise<unknown>))).toBe(2n);
@@ -152,6 +161,7 @@ test('after a process pause, expired queued updates are not applied', async () =
   const cluster = new SlowCounter();
   const first = cluster.add();
   const waits = [cluster.add(), cluster.add()];
+  await cluster.written(1);
   cluster.env.stall(60_000);
   cluster.disk[0]?.resolve();
   for (const update of waits)
@@ -165,9 +175,10 @@ test('a disk failure fails the whole batch', async () => {
   const cluster = new SlowCounter();
   const first = cluster.add();
   const others = [cluster.add(), cluster.add()];
+  await cluster.written(1);
   cluster.disk[0]?.resolve();
   await cluster.end(first);
-  await expect.poll(() => cluster.disk.length).toBe(2);
+  await cluster.written(2);
   cluster.disk[1]?.reject(new EngineError('io-error', 'the disk is gone'));
   for (const other of others)
     expect(await cluster.end(other)).toMatchObject({ kind: 'storage-failed', outcome: 'unknown' });

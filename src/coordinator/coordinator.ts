@@ -14,6 +14,7 @@ import { SharedWait } from '../core/shared-wait.ts';
 import { hungMs } from '../core/slowness.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import { type BatchedImport, importBatch } from './batch-import.ts';
+import type { ClaimRoundDependencies } from './claims/claim-round.ts';
 import { CombinedUpdates, isUpdateOperation } from './combined-updates.ts';
 import { groupBeyond, replaceable } from './core/regional-handoff.ts';
 import { DiskBypass, type DiskBypassDependencies } from './disk-bypass.ts';
@@ -50,6 +51,7 @@ import type { WriteEnd, WritePlan } from './write-plan.ts';
 
 export interface CoordinatorDependencies
   extends Omit<ReadRepairDependencies, 'lists'>,
+    Pick<ClaimRoundDependencies, 'claims'>,
     Pick<DiskBypassDependencies, 'disk' | 'onBypass'>,
     Omit<PreferenceListsDependencies, 'env'> {
   readonly replica: CoordinatingReplica;

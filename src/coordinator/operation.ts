@@ -59,6 +59,8 @@ export interface WriteOperation {
    * its own map version differs.
    */
   readonly forwardedUnder: number | undefined;
+  /** The value of `ClusterTime.pauses` when the write arrived, if it then waits or reads before it starts. */
+  readonly pauses?: number | undefined;
   /** The dot of the write's first version, if other replicas have outranked it. See `restamp.ts`. */
   readonly outranked?: Dot | undefined;
   /** The operation's span, if the request is sampled. */

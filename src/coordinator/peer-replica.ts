@@ -198,7 +198,7 @@ export class PeerReplica implements ReplicaClient {
   }
 }
 
-function failureOf(outcome: RequestFailure): FailedCall {
+export function failureOf(outcome: RequestFailure): FailedCall {
   switch (outcome.kind) {
     case 'error':
       return failed(reasonOf(outcome.error));

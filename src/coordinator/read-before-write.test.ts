@@ -47,15 +47,12 @@ function withHungReplica(): CoordinatedCluster {
   return cluster;
 }
 
-test('a removal does not wait for a hung replica, and a retry waits a quarter of its time', async () => {
+test('a removal does not wait for a hung replica', async () => {
   const cluster = withHungReplica();
   const removal = await caughtUp(cluster);
   expect(removal).toMatchObject({ hasQuorum: true });
   expect(removal.tookMs).toBeLessThan(100);
   expect(removal.found).toEqual(recordOf(5));
-  const retry = await caughtUp(withHungReplica(), { isRetry: true });
-  expect(retry).toMatchObject({ hasQuorum: true, attempt: undefined });
-  expect(retry.tookMs).toBeLessThan(1_300);
 });
 
 test('a retry finds its first attempt on any replica that remembers it', async () => {

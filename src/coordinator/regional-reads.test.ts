@@ -347,20 +347,17 @@ test('a retried update finds its first attempt in another region', async () => {
   const cluster = regional();
   const dot = record.clock[0] ?? expect.fail('the record has no writes');
   store(cluster, 'z');
-  cluster.of('z').finding = { kind: 'found', dot };
+  for (const node of 'yz') cluster.of(node).finding = { kind: 'found', dot };
   expect(await caughtUp(cluster, 'local-quorum', { isRetry: true })).toMatchObject({
     attempt: dot,
     held: record,
   });
 });
 
-test('a retried update waits a quarter of its time for an undetected cut', async () => {
+test('a retried update is not applied during an undetected cut', async () => {
   const cluster = regional();
   stall(cluster, 'xyz');
-  expect(await caughtUp(cluster, 'local-quorum', { isRetry: true })).toMatchObject({
-    hasQuorum: true,
-    tookMs: 250,
-  });
+  expect(await caughtUp(cluster, 'local-quorum', { isRetry: true })).toBeUndefined();
 });
 
 test('a store that started empty catches up from the other replicas, although it serves no reads', async () => {

@@ -9,7 +9,7 @@ import {
   timeoutMs,
 } from '../../test/support/clusters/coordinated-cluster.ts';
 import { encodeRecord } from '../core/causality/record-codec.ts';
-import { nodeId, replicaId } from '../core/identity.ts';
+import { nodeId } from '../core/identity.ts';
 import { EngineError } from '../storage/engine.ts';
 
 /** Sets up a coordinating replica whose disk the test controls. */
@@ -159,24 +159,6 @@ test('raises the sibling alarm at the warning threshold but not below it', async
   expect(cluster.siblingAlarms).toBe(0);
   await cluster.end(cluster.write('one', { bucket: { ...bucket, siblingsWarn: 1 } }));
   expect(cluster.siblingAlarms).toBe(1);
-});
-
-test('a replica that does not recognize a retried update queries the other replicas', async () => {
-  const cluster = new CoordinatedCluster('abc');
-  const dot = { replica: replicaId(9), epoch: 1, counter: 1 };
-  cluster.of('c').finding = { kind: 'found', dot };
-  const attempts: unknown[] = [];
-  cluster.coordinate = (_key, _intent, { peers, attempt }) => {
-    attempts.push(attempt?.dot);
-    if (peers) return queued(madeOf(recordOf(9)));
-    return queued({ kind: 'rejected', why: 'must-read', record: undefined });
-  };
-  const update = { changes: [], context: undefined, expiresAt: undefined, setsExpiry: false, fingerprint: 1 };
-  const intent = { kind: 'update', ...update, requestId: new Uint8Array(16), isRetry: true } as const;
-  expect(await cluster.end(cluster.write('quorum', { intent }))).toMatchObject({ kind: 'written' });
-  expect(attempts).toEqual([undefined, dot]);
-  await cluster.end(cluster.write('quorum', { intent: { ...intent, isRetry: false } }));
-  expect(attempts).toEqual([undefined, dot, undefined, undefined]);
 });
 
 test('a write that times out while catching up is not applied', async () => {

@@ -88,18 +88,18 @@ export class ReplicatedWrite {
     this.#operation = operation;
     this.#plan = plan;
     this.#sync = operation.durability !== 'buffered';
-    this.#pauses = dependencies.clusterTime.pauses;
+    this.#pauses = operation.pauses ?? dependencies.clusterTime.pauses;
   }
 
-  /** Rejects with OperationError. */
-  run(): Promise<WriteEnd> {
+  /** `read` is set if the caller has read the other replicas. Rejects with OperationError. */
+  run(read?: PeerRecords): Promise<WriteEnd> {
     this.#deps.deadlines.add(this, this.#operation.deadlineMs);
     try {
       const { intent, bucket, outranked } = this.#operation;
       // This shortcut saves the most common write a lookup of the local record, which would lead to the same read.
       if (outranked || (actsOnStored(intent, bucket.conflictPolicy) && needsMajority(this.#plan)))
         this.#readFirst();
-      else this.#make();
+      else this.#make(read);
     } catch (error) {
       this.#fail(error);
     }

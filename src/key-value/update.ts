@@ -46,6 +46,8 @@ export const update: ClientOperation<'update'> = {
       fingerprint: sum?.body ?? 0,
       otherFingerprint: sum?.otherBody,
       isRetry: isRetry && requestId !== undefined,
+      aloneUntilMicros:
+        isRetry || options?.startAfterMicros !== undefined ? undefined : options?.startByMicros,
     };
     const result = await node.coordination.write({
       ...run.write(key, intent, options),

@@ -295,6 +295,11 @@ export class Peers {
     return this.isUp(node as NodeId) ? this.link(node as NodeId).peer : undefined;
   }
 
+  /** The handshakes of a member's open streams to this node. They can outlive their process. */
+  callersFrom(node: string): readonly Hello[] {
+    return this.#servers.flatMap((server) => server.callerOf(node) ?? []);
+  }
+
   /** Returns `undefined` if the node has never responded to a heartbeat or is unmonitored. */
   heartbeatAgoMs(node: NodeId): number | undefined {
     return this.#detector.heartbeatAgoMs(node);

@@ -75,7 +75,7 @@ export function prefetchingCalls(
         return await handler(call, context);
       });
     };
-  const { read, merge, find, askOwner, relay } = handlers;
+  const { read, merge, find, claim, askOwner, relay } = handlers;
   const delayedRead = delayed(read);
   return {
     ...handlers,
@@ -85,6 +85,7 @@ export function prefetchingCalls(
         : delayedRead(call, context),
     merge: delayed(merge),
     find: delayed(find),
+    ...(claim && { claim: delayed(claim) }),
     ...(askOwner && { askOwner: delayed(askOwner, behindBatches(waitForKeys)) }),
     ...(relay && { relay: delayed(relay) }),
   };

@@ -17,6 +17,7 @@ export class ServiceRunner {
     this.#watermark = new WatermarkWriter({ ...parts, identity: parts.store.identity });
     this.#dataServices = [
       this.#watermark,
+      parts.claimKeeper,
       parts.changeFeed,
       parts.background,
       parts.replay,
@@ -59,12 +60,14 @@ export class ServiceRunner {
   async stop(drain: () => Promise<void>): Promise<void> {
     const stopping = this.#controlServices.map((service) => service.stop());
     await drain();
+    this.#parts.claims.flush();
     stopping.push(...this.#dataServices.map((service) => service.stop()));
     // Closing the peer links aborts any calls that the services still have in flight. The links must also be closed before the
     // store. Otherwise, a write could reach a peer even though the closed store rejects it, and this node would reuse that write's
     // dot after a restart.
     await this.#parts.peers.stop();
     await Promise.all(stopping);
+    this.#parts.claimKeeper.save();
     // The trees are saved last, after every service that can change a record has stopped.
     await this.#parts.trees.stop();
   }

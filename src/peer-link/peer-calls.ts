@@ -58,6 +58,9 @@ const table = {
   relay: { reply: 'relayed', background: false, needsJoined: false },
   forwarded: { reply: 'operationResult', background: false, needsJoined: true },
   find: { reply: 'found', background: false, needsJoined: false },
+  claim: { reply: 'claimed', background: false, needsJoined: false },
+  releaseClaims: { reply: 'claimsReleased', background: false, needsJoined: false, unplaced: true },
+  copyClaims: { reply: 'claimCopy', background: false, needsJoined: false, unplaced: true },
   keepHint: { reply: 'hintKept', background: false, needsJoined: false },
   readTree: { reply: 'treeHashes', background: true, needsJoined: false },
   listLeaf: { reply: 'leafEntries', background: true, needsJoined: false },
@@ -116,12 +119,14 @@ export function headroomOf(call: CallBody, bytes: number): number {
 const envelopeBytes = 48;
 
 /**
- * Returns a slight overestimate of a call's encoded size. Reads and merges have their own formulas, here and in `replyBytes`,
+ * Returns a slight overestimate of a call's encoded size. Reads, claims and merges have their own formulas, here and in `replyBytes`,
  * because measuring them would add about 1% to the CPU time of a get or a put.
  */
 export function callBytes(call: CallBody, trace?: TraceContext): number {
   if (trace === undefined) {
     if (call.$case === 'read') return envelopeBytes + call.value.key.length;
+    if (call.$case === 'claim' && call.value.processes.length === 0)
+      return envelopeBytes + call.value.key.length + 18 * call.value.requestIds.length;
     if (call.$case === 'merge') return envelopeBytes + call.value.key.length + call.value.record.length;
   }
   return envelopeBytes + encodedBytes(ReplicaCall, { id: 0, timeoutMs: 0, call, trace });
@@ -130,6 +135,7 @@ export function callBytes(call: CallBody, trace?: TraceContext): number {
 /** Returns a slight overestimate of a reply's encoded size. */
 export function replyBytes(reply: ReplyBody): number {
   if (reply.$case === 'stored') return envelopeBytes + reply.value.record.length + reply.value.digest.length;
+  if (reply.$case === 'claimed') return envelopeBytes;
   if (reply.$case === 'merged') return envelopeBytes + (reply.value.record?.length ?? 0);
   return envelopeBytes + encodedBytes(ReplicaReply, { id: 0, reply });
 }

@@ -50,6 +50,11 @@ export class PeerServer {
     return calls;
   }
 
+  /** Returns the handshake of the process whose stream is open. */
+  callerOf(node: string): Hello | undefined {
+    return this.#byNode.get(node)?.caller;
+  }
+
   /** Changes the size limits of all streams, including those that are open. */
   resize(limits: Partial<ServingLimits>): void {
     Object.assign(this.#limits, limits);

@@ -76,7 +76,6 @@ export interface ReplicaDependencies {
   readonly clusterMicros: () => number;
   /** Returns true if no majority backs the latest result of `clusterMicros`. */
   readonly isTimeInDoubt: () => boolean;
-  readonly crdtUse: { readonly hasHeldCrdts: boolean; noteCrdt(): void };
   /** Returns true if the bucket has reached its storage quota. */
   readonly isFull: (bucket: string) => boolean;
   readonly diskGuard: Pick<DiskGuard, 'checkWrite' | 'checkMerge'>;
@@ -231,7 +230,6 @@ export class Replica {
       begun = replayed;
       // On a retry, write the record again if the caller wants an fsync, because the first attempt may not have been synced.
       const isWritten = !replayed || kept !== held || options.sync || !this.#isStored(key, held);
-      if (record.state !== undefined) this.#deps.crdtUse.noteCrdt();
       const stored = isWritten ? this.store(key, current, record, bytes, options) : held?.stored;
       if (isWritten) {
         for (const version of record.versions) {
@@ -373,7 +371,6 @@ export class Replica {
     // If the merged record is identical to the incoming one, reuse the incoming bytes instead of encoding it again.
     const isIncoming = merged === incoming;
     const next = isIncoming ? bytes : changed ? encodeRecord(merged, crc32) : (held?.bytes ?? bytes);
-    if (merged.state !== undefined) this.#deps.crdtUse.noteCrdt();
     // Rewrite an unchanged record if the caller wants an fsync, because the earlier write may have been buffered.
     const stored =
       changed || options.sync || !this.#isStored(key, held)
@@ -435,7 +432,6 @@ export class Replica {
       needsMajority,
       attempt,
       isSettled: held !== undefined && this.#deps.hidden?.isSettled(key, held) === true,
-      isPlainStore: !this.#deps.crdtUse.hasHeldCrdts,
       membersMax: this.#options.membersMax,
       tick: (after) => this.#deps.clock.tick(after),
     };

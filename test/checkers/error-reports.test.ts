@@ -120,10 +120,9 @@ test('the reason must match the request', () => {
   expect(write(notApplied(9, 6))).toEqual([expect.stringContaining('CONFLICT')]);
   expect(write(notApplied(14, 4))).toEqual([expect.stringContaining('no context')]);
   expect(write(notApplied(14, 4), { context: seen('a1') })).toEqual([]);
-  const deleted = (mayBeCounter: boolean): HandMadeHistory =>
-    new HandMadeHistory().delete(0, 5, undefined, { outcome: notApplied(14, 4), mayBeCounter });
-  expect(violations(deleted(false))).toEqual([expect.stringContaining('no context')]);
-  expect(violations(deleted(true))).toEqual([]);
+  expect(violations(new HandMadeHistory().delete(0, 5, undefined, { outcome: notApplied(14, 4) }))).toEqual(
+    [],
+  );
   expect(write(notApplied(3, 5))).toHaveLength(1);
   expect(write(notApplied(3, 9))).toHaveLength(1);
   expect(write(unknown(10, 25, true), { requestId: 'aa' })).toEqual([

@@ -185,7 +185,7 @@ function misfit(key: KeyHistory, attempt: Attempt, why: number): string | undefi
   }
   const { causality, context, action, requestId } = attempt;
   const isTouch = action === 'touch';
-  const mustSeeAll = action === 'delete' && attempt.mayBeCounter === true;
+  const mustSeeAll = action === 'delete';
   switch (why) {
     case reason.keyExists:
       return causality === 'reject' ? undefined : 'KEY_EXISTS, but the write allows an existing key';

@@ -57,8 +57,6 @@ export interface WriteAttempt {
   readonly ttlMs: number | undefined;
   /** True if the request set `WriteOptions.retry`. */
   readonly isRetry?: boolean | undefined;
-  /** True if some client had sent a CRDT update when this attempt failed. A delete may then have needed a quorum. */
-  mayBeCounter?: boolean | undefined;
   readonly invokedMs: number;
   /** Infinity if the client never got a response. */
   returnedMs: number;

@@ -225,7 +225,6 @@ export class TtlCounters {
   ): Promise<{ readonly outcome: IncrementOutcome; readonly token?: Uint8Array }> {
     const changes = [{ change: { $case: 'count', value: '1' } } as const];
     const ttl = seconds === undefined ? undefined : { seconds };
-    this.#deps.recorder.noteUpdate();
     const result = await this.#counted(
       node.update(UpdateRequest.fromPartial({ ...request, changes, ttl }), call),
     );

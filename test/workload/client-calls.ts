@@ -24,7 +24,6 @@ import {
   touchMessage,
 } from './intended-operation.ts';
 import { KnownKey } from './known-key.ts';
-import { isLinearizableBucket } from './workload-buckets.ts';
 
 export interface ClientCallsDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
@@ -182,7 +181,6 @@ export class ClientCalls {
     timeoutMs: number,
   ): Promise<CallResult<UpdateResponse>> {
     this.#begun++;
-    if (!isLinearizableBucket(request.key?.bucket ?? '')) this.recorder.noteUpdate();
     return through.update(request, { timeoutMs });
   }
 

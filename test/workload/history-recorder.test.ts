@@ -209,14 +209,3 @@ test('infers the dot that was added to a context', () => {
     ),
   ).toBeUndefined();
 });
-
-test('a delete may meet a counter only if a CRDT update was sent before it failed', () => {
-  const history = recorder();
-  const deletion = { ...put, action: 'delete', value: undefined } as const;
-  const [early, late] = [history.beginWrite(deletion), history.beginWrite(deletion)];
-  const failure = { code: 14, message: '', detail: undefined };
-  history.writeFailed(early, failure);
-  history.noteUpdate();
-  history.writeFailed(late, failure);
-  expect([early.mayBeCounter, late.mayBeCounter]).toEqual([false, true]);
-});

@@ -99,7 +99,6 @@ export class HistoryRecorder {
   readonly #keys = new Map<string, KeyLog>();
   #nextId = 1;
   #underWay = 0;
-  #hasSentUpdate = false;
 
   constructor({ clock, clusterId, trace, onBegun, onReadDone, onWriteDone }: HistoryRecorderDependencies) {
     this.#clock = clock;
@@ -149,11 +148,6 @@ export class HistoryRecorder {
 
   get nowMs(): number {
     return this.#clock.monotonicMs();
-  }
-
-  /** Call this before sending a CRDT update to a bucket that isn't linearizable. */
-  noteUpdate(): void {
-    this.#hasSentUpdate = true;
   }
 
   beginUpdate({ bucket, key }: KeyName, member: string | undefined, hasContext: boolean): UpdateAttempt {
@@ -245,7 +239,6 @@ export class HistoryRecorder {
 
   writeFailed(attempt: WriteAttempt, { code, message, detail }: CallFailure): void {
     this.#end(attempt);
-    attempt.mayBeCounter = this.#hasSentUpdate;
     const certain = detail !== undefined && detail.writeOutcome === WriteOutcome.WRITE_OUTCOME_NOT_APPLIED;
     attempt.outcome = certain
       ? { kind: 'not-applied', code, reason: detail.reason, message }

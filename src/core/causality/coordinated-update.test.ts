@@ -314,7 +314,7 @@ test('applies a request once, even if it is retried on another replica that has 
   expect(a.update([count(1n)], request)).toBe('replayed');
   expect(a.update([count(2n)], { ...request, fingerprint: 2 })).toBe('request-id-reused');
   const retry = { ...request, isRetry: true };
-  expect(b.update([count(1n)], retry, { peers: 'asked' })).toBe('must-read');
+  expect(b.update([count(1n)], retry, { peers: 'unreachable' })).toBe('must-read');
   b.take(a);
   expect([b.update([count(1n)], retry, { peers: 'asked' }), b.shown]).toEqual(['replayed', '1']);
 });

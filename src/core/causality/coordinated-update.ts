@@ -25,12 +25,9 @@ import type {
   WriteRules,
 } from './write-intent.ts';
 
-/**
- * Returns true if the update can be batched. Only updates that depend on nothing but the local record
- * qualify.
- */
-export function canJoin({ changes, context, isRetry }: UpdateIntent | RewindIntent): boolean {
-  return !isRetry && context === undefined && changes.length > 0 && !changes.some(removesSeen);
+/** Returns true if the update can share the read of a batch, which searches for no context. */
+export function canJoin({ changes, context }: UpdateIntent | RewindIntent): boolean {
+  return context === undefined && changes.length > 0;
 }
 
 /** Applies the rest of a batch to the result of its first update. */
@@ -44,10 +41,8 @@ export function withOthers(
   const made: (AppliedUpdate | undefined)[] = [
     { dot: first.dot, context: first.context, state: record.state },
   ];
-  // The read and the reported earlier attempt apply only to the first update.
-  const peers = rules.peers === 'quorum' ? 'asked' : rules.peers;
   for (const other of others) {
-    const next = decideUpdate(record, other, { ...rules, attempt: undefined, peers });
+    const next = decideUpdate(record, other, rules);
     if (next.kind === 'write') record = next.record;
     made.push(
       next.kind === 'write' ? { dot: next.dot, context: next.context, state: record.state } : undefined,

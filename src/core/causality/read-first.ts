@@ -3,7 +3,7 @@
  * touches, so it reads if the result depends on the stored value (ADR 35). It reads at most once.
  */
 
-import { keepsOldExtremum, removesSeen } from '../crdt/fields.ts';
+import { removesSeen } from '../crdt/fields.ts';
 import { isExpiredState, startsLifetime } from '../crdt/typed-state.ts';
 import type { ConflictPolicy } from '../layout/bucket.ts';
 import { covers, emptyClock } from './clocks.ts';
@@ -78,10 +78,9 @@ export function mustRead(
 
 /** A write reads only once, so its read must satisfy every need that the write may turn out to have. */
 export function readNeedOf(intent: ClientIntent): ReadNeed {
-  const { requestId } = intent;
   switch (intent.kind) {
     case 'write': {
-      const { value, causality, isRetry } = intent;
+      const { value, causality, isRetry, requestId } = intent;
       return {
         context: causality.kind === 'context' ? causality.context : undefined,
         retry: isRetry && requestId ? { requestId, mustFind: false } : undefined,
@@ -89,13 +88,9 @@ export function readNeedOf(intent: ClientIntent): ReadNeed {
       };
     }
     case 'touch':
-      return { context: intent.context };
     case 'update':
     case 'rewind':
-      return {
-        context: intent.context,
-        retry: intent.isRetry && requestId ? { requestId, mustFind: true } : undefined,
-      };
+      return { context: intent.context };
   }
 }
 
@@ -136,7 +131,7 @@ function needOfWrite(
   local: VersionedRecord | undefined,
   intent: WriteIntent,
   { reported, seen }: Contexts,
-  { bucket: { conflictPolicy }, nowMicros, isPlainStore }: WriteRules,
+  { bucket: { conflictPolicy }, nowMicros }: WriteRules,
 ): Need {
   const { value, causality, expiry } = intent;
   const known = local?.clock ?? emptyClock;
@@ -156,8 +151,6 @@ function needOfWrite(
   if (value === undefined) {
     // A delete records a counter's total, so it needs a quorum unless it knows that the key has no counter.
     const deletesAll = causality.kind === 'blind' && causality.mode === 'overwrite';
-    // A cluster that doesn't use CRDTs must still accept a delete at ONE during an outage.
-    if (deletesAll && local === undefined && isPlainStore === true) return 'best-effort';
     if (deletesAll ? local === undefined || hasState : isBehind && !hasValue(local)) return 'quorum';
   }
   // The write must not replace a counter that it lacks, and only the replicas know which writes a compacted epoch covers.
@@ -181,22 +174,19 @@ function needOfUpdate(
 ): Need {
   // An earlier attempt that had arrived here would have been replayed.
   if (attempt !== undefined) return 'missing-write';
-  // The update is rejected, unless this replica has missed the plain value's deletion.
-  if (local?.versions.some((version) => isLive(version, nowMicros))) return 'own-level';
-
   const state = local?.state;
   const isTouch = changes.length === 0;
   const removes = changes.some(removesSeen);
-  // A replica can remove only the elements that it has, and recognize only the attempts that it has seen.
+  // A replica can remove only the elements that it has.
   if ((removes || isTouch) && !clockReaches(local?.clock ?? emptyClock, seen)) return 'missing-write';
-  if (isRetry || (removes && seen !== context)) return 'quorum';
+  if (removes && seen !== context) return 'quorum';
   if (isTouch) return 'nothing';
   // A touch of a CRDT reaches a quorum in every region (`crdtTouchLevelOf`), so any quorum can confirm the expiry.
   if (isExpiredState(state, nowMicros)) return 'quorum';
+  // A fallback node can't claim the request ID.
+  if (isRetry) return 'replicas';
   // The update would set the expiry, but other replicas may have a value whose expiry must apply.
-  if (startsLifetime(state, nowMicros)) return 'best-effort';
-  // The old number would get the update's dot, so it would come back if this replica has missed its removal.
-  return changes.some((change) => keepsOldExtremum(state?.fields ?? [], change)) ? 'own-level' : 'nothing';
+  return startsLifetime(state, nowMicros) ? 'best-effort' : 'own-level';
 }
 
 function hasValue(local: VersionedRecord | undefined): boolean {

@@ -111,8 +111,6 @@ export interface WriteRules {
   readonly needsMajority?: boolean;
   /** An earlier attempt at this request, reported by another replica. */
   readonly attempt?: FoundAttempt | undefined;
-  /** True if this replica has never stored a CRDT under any key. */
-  readonly isPlainStore?: boolean;
   /** True if the local record was deleted or expired more than a grace period ago, and every replica has received it. */
   readonly isSettled?: boolean;
   /** See `HybridClock.tick`. Called at most once, and only for a write that is accepted or late. */
@@ -128,6 +126,8 @@ export interface UpdateIntent extends Update {
   readonly context: CausalContext | undefined;
   /** True if the request may have been sent before. */
   readonly isRetry: boolean;
+  /** The start deadline of a first attempt. Its client sends no other attempt before this hybrid time. */
+  readonly aloneUntilMicros?: number | undefined;
   /** See `RequestSum.otherBody`. */
   readonly otherFingerprint?: number | undefined;
   /** Further updates to batch into the same record write where possible. All of them satisfy `canJoin`. */

@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { describe, expect, test, vi } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { unpackSample } from '../../../test/released-data/samples.ts';
 import { brokenDisk, ControlledEngine } from '../../../test/support/fakes/controlled-engine.ts';
 import type { Release } from '../../../tools/releases.ts';
@@ -41,20 +41,14 @@ function edit(engine: StorageEngine, entries: Entries): Promise<void> {
   return engine.write(operations, { sync: true });
 }
 
-/** Returns a store that has served in format 1. A record's first byte is its format: 1 is plain, 3 a CRDT and 5 linearizable. */
-async function oldStore(
-  entries: Entries = {},
-  recordFormats: readonly number[] = [1],
-): Promise<ControlledEngine> {
+/** Returns a store that has served in format 1. */
+async function oldStore(entries: Entries = {}, hasRecord = true): Promise<ControlledEngine> {
   const engine = new ControlledEngine();
   await (await open(engine)).close();
   await edit(engine, { format: 1, 'written-format': 0, 'high-water': 1_000, ...entries });
-  for (const [at, format] of recordFormats.entries()) {
-    const key = Uint8Array.of(0x01, 0, 0, at);
-    await engine.write([{ kind: 'put', key, value: sealValue(crc32, key, Uint8Array.of(format)) }], {
-      sync: true,
-    });
-  }
+  const key = Uint8Array.of(0x01, 0, 0, 0);
+  const value = sealValue(crc32, key, Uint8Array.of(1));
+  if (hasRecord) await engine.write([{ kind: 'put', key, value }], { sync: true });
   return engine;
 }
 
@@ -123,7 +117,7 @@ describe('the peer check', () => {
 
   test('passes a store that was looking for its cluster only while it is empty', async () => {
     await expectRefusal(await oldStore({ 'written-format': 1 }), /release unknown/);
-    await expect(open(await oldStore({ 'written-format': 1 }, []))).resolves.toBeDefined();
+    await expect(open(await oldStore({ 'written-format': 1 }, false))).resolves.toBeDefined();
   });
 
   test('needs the override only once', async () => {
@@ -158,27 +152,6 @@ test.each<[string, Entries, Partial<DataStoreOptions>, RegExp]>([
   await expectRefusal(await oldStore(entries), message, { ...options, offlineUpgrade: true });
 });
 
-describe('the scan for CRDTs', () => {
-  test.each([
-    [[1, 3, 1], true],
-    [[1, 2, 5], false],
-  ])('of records in the formats %j runs once, and finds %s', async (formats, hasHeldCrdts) => {
-    const engine = await oldStore({ ...inFormat14, ...upgradedPeers }, formats);
-    const onProgress = vi.fn();
-    for (let start = 0; start < 2; start++) {
-      const store = await open(engine, { onProgress });
-      expect(store.identity.hasHeldCrdts).toBe(hasHeldCrdts);
-      await store.close();
-    }
-    expect(onProgress.mock.calls).toEqual([[{ step: 'scanning', entries: 0 }]]);
-  });
-
-  test('changes nothing if it is canceled', async () => {
-    const engine = await oldStore({ format: 5, ...upgradedPeers });
-    await expectRefusal(engine, /stop/, { signal: AbortSignal.abort(new Error('stop')) });
-  });
-});
-
 test('a store that this release has created is never migrated', async () => {
   const engine = new ControlledEngine();
   for (let start = 0; start < 2; start++) {
@@ -205,16 +178,19 @@ test('drops the replica ID of an earlier store from the epochs', async () => {
   expect(readNumber(engine, 'epoch-replica')).toBe(2 ** 40);
 });
 
-test.each<[string, Entries, readonly number[], number, boolean]>([
-  ['has served', {}, [], 3, true],
-  ['has served alone', {}, [1], 1, true],
-  ['has never served', { 'high-water': 0 }, [], 3, false],
-  ['is empty and may still join a cluster', {}, [], 1, false],
-])('decides whether a store of 0.5.0 that %s is complete', async (_, entries, records, nodes, isComplete) => {
-  const engine = await oldStore({ ...upgradedPeers, ...entries }, records);
-  const { comparisons, identity } = await open(engine, { members: members.slice(0, nodes) });
-  expect(comparisons.completeStore()).toBe(isComplete ? identity.replicaId : undefined);
-});
+test.each<[string, Entries, boolean, number, boolean]>([
+  ['has served', {}, false, 3, true],
+  ['has served alone', {}, true, 1, true],
+  ['has never served', { 'high-water': 0 }, false, 3, false],
+  ['is empty and may still join a cluster', {}, false, 1, false],
+])(
+  'decides whether a store of 0.5.0 that %s is complete',
+  async (_, entries, hasRecord, nodes, isComplete) => {
+    const engine = await oldStore({ ...upgradedPeers, ...entries }, hasRecord);
+    const { comparisons, identity } = await open(engine, { members: members.slice(0, nodes) });
+    expect(comparisons.completeStore()).toBe(isComplete ? identity.replicaId : undefined);
+  },
+);
 
 test('does not mark a store complete that is rebuilding', async () => {
   const engine = new ControlledEngine();
@@ -238,17 +214,11 @@ test.for<[Release, string, Partial<DataStoreOptions>]>([
     const records = { from: Uint8Array.of(0x01), to: Uint8Array.of(0x04) };
     const outcomeOf = async (engine: StorageEngine) => {
       const { identity, comparisons } = await open(engine, options);
-      const { replicaId, hasHeldCrdts } = identity;
-      return [
-        formatsOf(engine),
-        replicaId,
-        hasHeldCrdts,
-        comparisons.completeStore(),
-        await contentsOf(engine, records),
-      ];
+      const { replicaId } = identity;
+      return [formatsOf(engine), replicaId, comparisons.completeStore(), await contentsOf(engine, records)];
     };
     const expected = await outcomeOf(await original.copy());
-    expect([expected[0], expected[4]]).toEqual([[14, 14, 14], await contentsOf(original, records)]);
+    expect([expected[0], expected[3]]).toEqual([[14, 14, 14], await contentsOf(original, records)]);
     for (let step = 0; ; step++) {
       const engine = await original.copy();
       const write = engine.write.bind(engine);

@@ -3,10 +3,8 @@
  * only add to format 1. All changes go into one synced batch, so a crash leaves either the old store or the migrated one.
  */
 
-import { hasState } from '../../core/causality/record-codec.ts';
 import { baseFormat, firstFormat } from '../../core/format-numbers.ts';
 import { storeOf } from '../../core/identity.ts';
-import { isLinearizableRecord } from '../../core/linearizable/linearizable-record-codec.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { isTooOld } from '../../previous-release/oldest-peer.ts';
 import type { EngineOperation, StorageEngine } from '../engine.ts';
@@ -18,12 +16,11 @@ import {
   type StoredIdentity,
 } from '../stores/identity-format.ts';
 import { layoutToServe } from '../stores/opened-layout.ts';
-import { openValue } from '../value-envelope.ts';
 import { checkPeers, type PeerCheckOptions, peerReleasesOf, peersOf } from './peer-check.ts';
 import { putEntry, raisedEpochFloor, readEntry, readNumber } from './raw-identity.ts';
 
 export interface MigrationProgress {
-  readonly step: 'reading' | 'copying' | 'verifying' | 'scanning';
+  readonly step: 'reading' | 'copying' | 'verifying';
   /** The number of entries that this step has processed. */
   readonly entries: number;
   readonly entriesTotal?: number | undefined;
@@ -35,10 +32,8 @@ export interface MigrationOptions extends PeerCheckOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-const crdtFormat = 5;
 /** From this format on, earlier releases store `shared-format` too. */
 const valueFilesFormat = 9;
-const allRecords = { from: Uint8Array.of(0x01), to: Uint8Array.of(0x02) };
 
 /** Returns true if it has migrated a store that has served. Rejects with EngineError, IdentityError or the signal's reason. */
 export async function migrateStore(engine: StorageEngine, options: MigrationOptions): Promise<boolean> {
@@ -126,20 +121,5 @@ async function missingEntries(
     const hasCluster = stored.clusterMap !== undefined || peersOf(engine, options).length > 0;
     if (hasCluster || (await hasRecordsOrHints(engine))) entries.push(complete);
   }
-  // Releases up to 0.7.0 didn't record that they stored a CRDT.
-  if (!stored.hasHeldCrdts && sharedFormatOf(engine) >= crdtFormat && (await hasCrdts(engine, options)))
-    entries.push(putEntry('has-crdts', Uint8Array.of(1)));
   return entries;
-}
-
-async function hasCrdts(engine: StorageEngine, { onProgress, signal }: MigrationOptions): Promise<boolean> {
-  let entries = 0;
-  for await (const [key, value] of engine.entries(allRecords)) {
-    signal?.throwIfAborted();
-    if (entries++ % 1_000 === 0) onProgress?.({ step: 'scanning', entries: entries - 1 });
-    // A corrupt record is replaced by a merge, which notes a CRDT.
-    if (hasState(value) && !isLinearizableRecord(value) && openValue(crc32, key, value) !== undefined)
-      return true;
-  }
-  return false;
 }

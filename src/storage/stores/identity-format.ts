@@ -89,8 +89,8 @@ const names = [
   'address-history',
   'founding-record',
   'founding-votes',
-  'has-crdts',
   'downtimes',
+  'claims',
 ] as const;
 export type IdentityName = (typeof names)[number];
 
@@ -133,7 +133,8 @@ export interface StoredIdentity {
   readonly addressHistory: string | undefined;
   /** The downtimes that peers have measured (storage/core/downtimes.ts). */
   readonly downtimes?: string | undefined;
-  readonly hasHeldCrdts: boolean;
+  /** The claims on request IDs that the last clean stop saved (coordinator/claims/claim-keeper.ts). */
+  readonly claims: string | undefined;
 }
 
 /** Reads the identity, or returns `undefined` if the store is empty. Throws IdentityError if the store must not be served. */
@@ -224,7 +225,7 @@ export async function readIdentity(
     // A corrupt entry is ignored, because the node can discover the addresses again.
     peerAddresses: values.has('peer-addresses') ? text('peer-addresses') : undefined,
     peerReleases: values.has('peer-releases') ? text('peer-releases') : undefined,
-    hasHeldCrdts: present.has('has-crdts'),
+    claims: values.has('claims') ? text('claims') : undefined,
     foundingRecord: present.has('founding-record')
       ? (decodeFoundingRecord(text('founding-record')) ?? corrupt('founding-record'))
       : undefined,

@@ -53,6 +53,8 @@ export class IdentityStore {
   readonly location: string | undefined;
   /** The vote on the founding record that was on disk at startup. */
   readonly foundingVotes: string | undefined;
+  /** The claims on request IDs, if the last run saved them when it stopped. */
+  readonly savedClaims: string | undefined;
   /** Whether the store had no records, hints or cluster map at startup. */
   readonly wasEmpty: boolean;
   readonly #engine: StorageEngine;
@@ -72,7 +74,6 @@ export class IdentityStore {
   #clusterMap: string | undefined;
   #mapVotes: string | undefined;
   #foundingRecord: FoundingRecord | undefined;
-  #hasHeldCrdts: boolean;
 
   /** Use `openIdentityStore`. */
   constructor(
@@ -94,11 +95,11 @@ export class IdentityStore {
     this.#mapVotes = stored.mapVotes;
     this.peerAddresses = stored.peerAddresses;
     this.peerReleases = stored.peerReleases;
-    this.#hasHeldCrdts = stored.hasHeldCrdts;
     this.addressHistory = stored.addressHistory;
     this.location = deps.engine.mark?.location;
     this.#foundingRecord = stored.foundingRecord;
     this.foundingVotes = stored.foundingVotes;
+    this.savedClaims = stored.claims;
     this.wasEmpty = opened.isEmpty;
     this.#engine = deps.engine;
     this.#crc32 = deps.crc32;
@@ -269,15 +270,9 @@ export class IdentityStore {
     return this.#saveText('address-history', text);
   }
 
-  /** Whether a CRDT has ever been written to this store. */
-  get hasHeldCrdts(): boolean {
-    return this.#hasHeldCrdts;
-  }
-
-  /** Call this before queuing a CRDT, so that the entry reaches the disk first. */
-  noteCrdt(): void {
-    if (!this.#hasHeldCrdts) this.#write('has-crdts', Uint8Array.of(1));
-    this.#hasHeldCrdts = true;
+  /** `endCleanly` syncs them, and the next start removes them. */
+  saveClaims(text: string): void {
+    this.#write('claims', new TextEncoder().encode(text));
   }
 
   /** The greatest hybrid timestamp saved so far, or 0 in a new store. */

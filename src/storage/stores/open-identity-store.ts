@@ -56,7 +56,7 @@ export async function openIdentityStore(
     foundingRecord: undefined,
     foundingVotes: undefined,
     peerReleases: undefined,
-    hasHeldCrdts: false,
+    claims: undefined,
     addressHistory: undefined,
   };
   const { mark } = deps.engine;
@@ -76,6 +76,7 @@ export async function openIdentityStore(
     ...putEpochs(deps.crc32, epochs),
     put(deps.crc32, 'ended-clean', Uint8Array.of(0)),
     put(deps.crc32, 'buffered-dots', Uint8Array.of(0)),
+    remove('claims'),
   ];
   if (mark !== undefined) {
     operations.push(putText(deps.crc32, 'mark', await mark.make()));
@@ -113,7 +114,7 @@ export async function openIdentityStore(
     // Leftover markers are removed at the next start.
   });
   return new IdentityStore(deps, {
-    stored: { ...previous, epochs },
+    stored: { ...previous, epochs, claims: copied ? undefined : previous.claims },
     epochsBefore: before,
     formerReplicaId: copied ? (former.replicaId as ReplicaId) : undefined,
     isNew: stored === undefined,

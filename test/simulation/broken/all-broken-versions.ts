@@ -4,6 +4,7 @@ import { brokenAddresses } from './broken-addresses.ts';
 import { brokenBackups } from './broken-backups.ts';
 import { brokenCaches } from './broken-caches.ts';
 import { brokenCausality } from './broken-causality.ts';
+import { brokenClaims } from './broken-claims.ts';
 import { brokenClocks } from './broken-clocks.ts';
 import { brokenCombinations } from './broken-combinations.ts';
 import { brokenCoordination } from './broken-coordination.ts';
@@ -32,6 +33,7 @@ export const allBrokenVersions: readonly BrokenVersion[] = [
   ...brokenAddresses,
   ...brokenFounding,
   ...brokenDataTypes,
+  ...brokenClaims,
   ...brokenLinearizable,
   ...brokenTransactions,
   ...brokenJournal,

@@ -55,7 +55,11 @@ export const brokenDataTypes: readonly BrokenVersion[] = [
     caughtBy: 'test/simulation/ttl-counters.test.ts',
     patches: [
       { file: readFirst, was: 'if (isExpiredState(state, nowMicros))', becomes: 'if (false)' },
-      { file: readFirst, was: 'if (startsLifetime(state, nowMicros))', becomes: 'if (false)' },
+      {
+        file: readFirst,
+        was: "startsLifetime(state, nowMicros) ? 'best-effort' : 'own-level'",
+        becomes: "'nothing'",
+      },
     ],
   },
   {

@@ -125,8 +125,10 @@ test('a region that is cut off restarts an expired counter, and a touch that can
 test('the retry of a touch that reached only one region does not succeed either', async () => {
   await startWithCounter(twoRegions);
   const requestId = Buffer.alloc(16, 1);
-  cluster.separate(['eu'], ['us']);
+  const held = cluster.hold(({ to, call }) => to.startsWith('us') && ['relay', 'merge'].includes(call.$case));
   await expect(touch('eu1', 'local-quorum', { requestId })).rejects.toThrow();
+  cluster.separate(['eu'], ['us']);
+  held.release();
   await expect(touch('eu1', 'local-quorum', { requestId })).rejects.toThrow();
   await cluster.heal();
   expect((await touch('eu1', 'local-quorum', { requestId })).report?.replayed).toBe(true);

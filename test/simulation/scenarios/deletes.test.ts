@@ -146,9 +146,14 @@ test('a new cluster accepts a blind delete before its second region has started'
   expect(await cluster.eventually(() => cluster.get('eu3', 'b:k'))).toEqual([]);
 });
 
-test('a cluster without CRDTs accepts a delete at ONE while most replicas are down', async () => {
-  const cluster = await SimulatedCluster.start();
+test('a delete at ONE fails on a replica that lacks the key and reaches no quorum, because it may have missed a counter', async () => {
+  const cluster = await SimulatedCluster.start({ settings: noAntiEntropy });
+  await cluster.put('n1', 'session', 'ann', at('all'));
+  await cluster.stop('n1');
+  await cluster.node('n2').keyValue.update({ key: keyOf('visits'), changes: increment() });
   await cluster.kill('n2', 'n3');
+  await cluster.start('n1');
+  await expect(cluster.delete('n1', 'visits', at('one'))).rejects.toThrow('was not executed');
   await expect(cluster.delete('n1', 'session', at('one'))).resolves.toBeDefined();
 });
 
@@ -161,14 +166,3 @@ test("a delete at ONE removes the cluster's first counter, although its replica 
   await cluster.delete('n1', 'visits', at('one'));
   expect((await cluster.node('n1').keyValue.get({ key: keyOf('visits') })).state).toBe(State.STATE_ABSENT);
 });
-
-test.for(['n1', 'n2'])(
-  'after %s has stored a CRDT, its deletes need a quorum, even after a restart',
-  async (id) => {
-    const cluster = await SimulatedCluster.start();
-    await cluster.node('n1').keyValue.update({ key: keyOf('first'), changes: increment(), ...at('all') });
-    await cluster.restart(id);
-    await cluster.kill(...cluster.ids.filter((other) => other !== id));
-    await expect(cluster.delete(id, 'second', at('one'))).rejects.toThrow('was not executed');
-  },
-);

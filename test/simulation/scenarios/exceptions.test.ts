@@ -4,12 +4,12 @@
 
 import { expect, test } from 'vitest';
 import { requestsMax } from '../../../src/core/linearizable/applied-requests.ts';
-import { type Change, ScanRequest_Content } from '../../../src/gen/kindred/v1/kv.ts';
+import { ScanRequest_Content } from '../../../src/gen/kindred/v1/kv.ts';
 import { BlindWrite, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
 import { add, bank, withId } from '../../support/transaction-parts.ts';
 import { clusterId } from '../world/node-config.ts';
 import { at, collect, increment, keyOf, names, textOf, ttl, valuesOf } from './harness/requests.ts';
-import { members, start as startWithBackups } from './harness/rewound-bucket.ts';
+import { start as startWithBackups } from './harness/rewound-bucket.ts';
 import { noAntiEntropy } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
@@ -32,28 +32,6 @@ async function failOnN3(write: () => Promise<unknown>): Promise<void> {
   held.release();
 }
 
-async function retryAfterFailure(changes: Change[]): Promise<void> {
-  cluster = await SimulatedCluster.start();
-  await failOnN3(() => via('n3').update({ key, changes, ...first }));
-  await via('n1').update({ key, changes, ...retry });
-}
-
-test('exception: a retried increment counts twice if the node with its first attempt has failed', async () => {
-  await retryAfterFailure(increment());
-  await cluster.start('n3');
-  expect(await cluster.get('n1', 'k', at('all'))).toEqual(['2']);
-});
-
-test('exception: a retried addition brings back a member that was removed', async () => {
-  await retryAfterFailure([members('set', ['ann'])]);
-  await via('n1').update({ key, changes: [members('set', [], ['ann'])] });
-  await cluster.start('n3');
-  const { versions } = await via('n1').get({ key, ...at('all') });
-  expect(versions).toMatchObject([
-    { body: { value: { fields: { set: { set: { members: [Buffer.from('ann')] } } } } } },
-  ]);
-});
-
 async function countFor(seconds: number, node: string): Promise<string | undefined> {
   return (await via(node).update({ key, changes: increment(), ttl: { seconds } })).value?.count;
 }
@@ -75,18 +53,6 @@ test('exception: an increment is lost after a late touch', async () => {
   await second;
   await cluster.heal();
   expect(await cluster.get('n3', 'k', at('all'))).toEqual(['1']);
-});
-
-test('exception: an increment expires early on a replica that missed a delete', async () => {
-  cluster = await SimulatedCluster.start();
-  await countFor(10, 'n1');
-  await cluster.inSync('k');
-  const held = cluster.hold(({ call, to }) => call.$case === 'merge' && to === 'n3');
-  await cluster.delete('n1', 'k');
-  await countFor(3_600, 'n3');
-  held.release();
-  await cluster.advance(11_000);
-  expect(await cluster.get('n1', 'k', at('all'))).toEqual([]);
 });
 
 test('exception: a retried put overwrites a newer value once the replicas have forgotten its request ID', async () => {

@@ -128,14 +128,13 @@ describe("a write that the key's state rejects", () => {
 
   test.for(Object.entries(writes))(
     '%s has an unknown outcome while a cut-off replica may have stored it',
-    async ([, { send, interfere, reason }]) => {
+    async ([name, { send, interfere, reason }]) => {
       await start();
       const heal = await strand(() => send('n3', first));
       await interfere();
-      await expect(send('n1', retry)).rejects.toMatchObject({
-        code: status.FAILED_PRECONDITION,
-        detail: { ...unknown.detail, reason },
-      });
+      const rejected = { code: status.FAILED_PRECONDITION, detail: { ...unknown.detail, reason } };
+      // An update fails earlier, because it can't claim its request ID.
+      await expect(send('n1', retry)).rejects.toMatchObject(name === 'an update' ? unknown : rejected);
 
       await heal();
       await cluster.inSync('k');

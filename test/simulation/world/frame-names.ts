@@ -1,5 +1,6 @@
 /** Describes frames for the trace. This code runs only when tracing is enabled. */
 
+import { grants } from '../../../src/coordinator/core/claim-table.ts';
 import { decodeMap } from '../../../src/core/cluster-map/cluster-map.ts';
 import { readRecordKey } from '../../../src/core/layout/record-key.ts';
 import type { PeerChannel } from '../../../src/env/network.ts';
@@ -149,6 +150,12 @@ function verbOf(call: ReplicaCall['call']): string {
       return `forward ${Operation.decode(call.value.operation).op?.$case ?? 'nothing'}`;
     case 'find':
       return 'find write';
+    case 'claim':
+      return `claim ${call.value.requestIds.length} IDs${call.value.processes.length > 0 ? ' everywhere' : ''} of`;
+    case 'releaseClaims':
+      return `release ${call.value.abandoned.length} abandoned and ${call.value.completed.length} completed claims`;
+    case 'copyClaims':
+      return 'copy claims';
     case 'keepHint':
       return `keep hint for ${call.value.target} of`;
     case 'readTree':
@@ -237,6 +244,12 @@ function resultOf(reply: ReplicaReply['reply']): string {
       return `error ${reply.value.kind} (${reply.value.message}) for`;
     case 'found':
       return reply.value.found ? 'found write of' : 'no such write of';
+    case 'claimed':
+      return `${grants[reply.value.grant - 1]} claim of`;
+    case 'claimsReleased':
+      return 'claims released';
+    case 'claimCopy':
+      return `${reply.value.tags.length} claims and ${reply.value.gaps.length} gaps`;
     case 'hintKept':
       return reply.value.stored ? 'hint kept of' : 'no room for a hint of';
     case 'treeHashes':

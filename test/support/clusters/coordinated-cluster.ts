@@ -120,6 +120,13 @@ export class CoordinatedCluster {
           markOf: (node) => node.charCodeAt(0),
         },
         storeState: { ofKey: () => 'complete' },
+        claims: {
+          reserve: () => 1,
+          askSelf: () => 'granted',
+          ask: (node, _claim, call) => this.of(node).claim(call.timeoutMs),
+          processesOf: () => [],
+          release: () => {},
+        },
         slow: noSlowNodes,
         disk: idleDisk,
         onBypass: () => {},

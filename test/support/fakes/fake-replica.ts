@@ -3,6 +3,7 @@
 import { crc32 } from 'node:zlib';
 import {
   digestOfBytes,
+  type FailedCall,
   type FindResponse,
   type ForwardResponse,
   type KeepResponse,
@@ -81,6 +82,16 @@ export class FakeReplica implements ReplicaClient {
     this.calls.push('find');
     if (this.finding === 'silent') this.#timeOut(timeoutMs, done);
     else done(this.finding);
+  }
+
+  /** Grants a claim unless `finding` says otherwise. */
+  claim(timeoutMs: number): Promise<'granted' | 'found' | FailedCall> {
+    return new Promise((resolve) => {
+      const { finding } = this;
+      if (finding === 'silent') this.#timeOut(timeoutMs, resolve);
+      else if (finding.kind === 'failed') resolve(finding);
+      else resolve(finding.kind === 'found' ? 'found' : 'granted');
+    });
   }
 
   keepHint(
