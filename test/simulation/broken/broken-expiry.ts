@@ -103,7 +103,7 @@ export const brokenExpiry: readonly BrokenVersion[] = [
     bug: 'An update stores the expiration time that it read, although a touch and another update have followed that read.',
     repeats: 'Release 0.7.0',
     profile: 'users',
-    patches: [{ file: 'src/key-value/put.ts', was: 'inheritsExpiry: request.inheritsExpiry,', becomes: '' }],
+    patches: [{ file: 'src/key-value/put.ts', was: 'inheritsExpiry: asked.inheritsExpiry,', becomes: '' }],
   },
   {
     name: 'reclaiming-removes-members',
