@@ -52,7 +52,7 @@ export async function forwardWrite(
     const { promise, resolve } = Promise.withResolvers<ForwardResponse>();
     clientOf(node).forward(bytes, timeoutMs, resolve, mapVersion, strength.region);
     const stopWatching = slow.watch(node, () => {
-      // Let the client resend the write. An update must wait, because it would count twice if only the stalled node has it.
+      // Let the client resend the write. An update must wait, because the stalled node may hold the claim on its request ID.
       if (!isUpdate(intent) && gate?.abandon() === true) resolve({ kind: 'failed', reason: 'lost' });
     });
     const response = await promise;
