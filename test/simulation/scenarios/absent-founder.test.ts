@@ -56,7 +56,9 @@ test("a late founder's second disk doesn't hide a write from a founder that neve
   const cluster = await founded(['n1', 'n2']);
   await cluster.kill('n1');
   await cluster.start('n3');
-  await cluster.put('n3', 'k', 'v');
+  // A quorum write would wait for n1, which may know an earlier disk of n3.
+  await cluster.put('n3', 'k', 'v', at('one'));
+  await cluster.until(() => cluster.holders('k').includes('n2'));
   await cluster.kill('n2');
   await cluster.wipe('n3');
   await cluster.start('n1', 'n3');
@@ -73,7 +75,8 @@ test("a late founder's second disk doesn't hide a write that it shared with anot
   while (!(await cluster.replicas(key)).join().match(/^n[12],n4,n5$/)) key += 'k';
   await cluster.kill('n1', 'n2');
   await cluster.start('n4', 'n5');
-  await cluster.put('n4', key, 'v');
+  await cluster.put('n4', key, 'v', at('one'));
+  await cluster.until(() => cluster.holders(key).includes('n5'));
   await cluster.kill('n3', 'n5');
   await cluster.wipe('n4');
   await cluster.start('n1', 'n2', 'n4');

@@ -7,6 +7,7 @@ import { nodeId } from '../../../src/core/identity.ts';
 import { recordKeyOf } from '../../../src/core/layout/record-key.ts';
 import { ReplicaError_Kind } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { ExportedRecord, type ImportResponse } from '../../../src/gen/kindred/v1/export.ts';
+import { BlindWrite } from '../../../src/gen/kindred/v1/types.ts';
 import { replicaError } from '../../../src/peer-link/peer-calls.ts';
 import { OpenWatch, rangeOf } from './harness/open-watch.ts';
 import { at, collect, keyOf, names, textOf, ttl } from './harness/requests.ts';
@@ -110,7 +111,9 @@ test('a replica keeps a write that arrives between the two calls', async () => {
   await cluster.until(() => held.hasCaught());
   held.release();
   await cluster.until(() => merges.hasCaught());
-  await cluster.put('n2', key, 'live', at('all'));
+  // An overwrite would replace the imported value if its read reached the importing node.
+  const causality = { $case: 'blind', value: BlindWrite.BLIND_WRITE_ADD_SIBLING } as const;
+  await cluster.put('n2', key, 'live', { ...at('all'), causality });
   merges.release();
   expect(await restored).toMatchObject(allMerged);
   expect(await cluster.divergent(keys)).toEqual([]);

@@ -36,11 +36,12 @@ test('the region that loses the tie founds a cluster only if the operator follow
   expect(await cluster.get('eu1', 'k')).toEqual(['early']);
 });
 
-test('a new cluster accepts writes, but serves shared buckets only after every region has started', async () => {
+test('a new cluster serves quorums of shared buckets only after every region has started', async () => {
   const cluster = new SimulatedCluster(twoRegions);
   await cluster.start('eu');
   await expectSyncing(cluster, 'eu1', 'us1, us2');
-  await cluster.put('eu1', 'k', 'early');
+  await expect(cluster.put('eu1', 'k', 'rejected')).rejects.toThrow('eu1 has a new data directory');
+  await cluster.put('eu1', 'k', 'early', at('local-one'));
   await cluster.put('eu1', 'patients:k', 'early');
   expect(await cluster.get('eu1', 'patients:k')).toEqual(['early']);
 
@@ -76,7 +77,7 @@ test('a region with empty disks rejects reads and scans, even after another rest
   await cluster.cut('us');
   cluster.traffic.blockedChannels.clear();
   await expectSyncing(cluster, 'us1', 'eu1, eu2');
-  await cluster.put('us1', 'new', 'v');
+  await cluster.put('us1', 'new', 'v', at('local-one'));
 
   await cluster.restart('us');
   await expectSyncing(cluster, 'us1', 'eu1, eu2');
