@@ -175,10 +175,48 @@ export interface OwnReplica {
    * made writes in those epochs, sent the writes to its peers, and then lost them in a crash.
    */
   readonly epochFloor: number;
+  /** The lowest durable epoch in which this replica may continue to write. Without it, the replica uses no durable epochs. */
+  readonly durableFloor?: number | undefined;
   /** Forces a new epoch even if the last one could be reused. This is always safe. */
   readonly opensEpoch?: boolean;
-  /** Returns an unused epoch from the range that the store has reserved on disk. */
-  nextEpoch(): number;
+  /** Returns an unused epoch from the range that the store has reserved on disk. It may ignore the wish for a durable one. */
+  nextEpoch(prefersDurable?: boolean): number;
+}
+
+/**
+ * The multiples of this number are *durable epochs*. A replica sends a write of such an epoch only after it has synced that write, so a
+ * crash doesn't end the epoch. Only crowded keys use them, because the write waits for two fsyncs in a row.
+ */
+export const durableEpochStep = 32;
+/** This is above the length at which compaction starts, and far below the length at which a key rejects writes. */
+const crowdedEntries = 32;
+/** Compaction leaves a replica with a closed entry and its newest one. */
+const compactedEntries = 2;
+
+function isCrowded(clock: VectorClock, replica: ReplicaId): boolean {
+  return clock.length >= crowdedEntries && countOf(clock, replica) > compactedEntries;
+}
+
+function countOf(clock: VectorClock, replica: ReplicaId): number {
+  return clock.filter((entry) => entry.replica === replica).length;
+}
+
+function isDurable({ epoch }: Actor, { durableFloor }: Pick<OwnReplica, 'durableFloor'>): boolean {
+  return epoch % durableEpochStep === 0 && durableFloor !== undefined && epoch >= durableFloor;
+}
+
+export function endsInDurableEpoch(clock: VectorClock, own: OwnReplica): boolean {
+  const mine = latestOf(clock, own.replica);
+  return mine !== undefined && isDurable(mine, own);
+}
+
+/**
+ * Returns the identity for a write over a tombstone that may have been collected. A crash can undo that removal together with a later
+ * write, which other replicas have seen, so the tombstone's epoch must not survive a crash.
+ */
+export function withoutDurableEpochs(identity: OwnReplica): OwnReplica {
+  const { replica, epochFloor } = identity;
+  return { replica, epochFloor, nextEpoch: () => identity.nextEpoch() };
 }
 
 /**
@@ -186,13 +224,14 @@ export interface OwnReplica {
  * may ask for several if it is evaluated twice or contains several updates.
  */
 export function withOneEpoch(identity: OwnReplica, epoch?: number): OwnReplica {
-  const { replica, epochFloor } = identity;
+  const { replica, epochFloor, durableFloor } = identity;
   let taken = epoch;
   return {
     replica,
     epochFloor,
-    nextEpoch: () => {
-      taken ??= identity.nextEpoch();
+    durableFloor,
+    nextEpoch: (prefersDurable) => {
+      taken ??= identity.nextEpoch(prefersDurable);
       return taken;
     },
   };
@@ -200,17 +239,17 @@ export function withOneEpoch(identity: OwnReplica, epoch?: number): OwnReplica {
 
 /**
  * Returns true if this replica's next write could reuse a dot. The risk exists if `incoming` covers writes
- * that this replica made and then lost. Writes in epochs below `epochFloor` don't matter, because the replica
- * never uses those epochs again.
+ * that this replica made and then lost. Writes in epochs that the replica never uses again don't matter.
  */
 export function couldReuseDot(
   local: VectorClock | undefined,
   incoming: VectorClock,
-  { replica, epochFloor }: Pick<OwnReplica, 'replica' | 'epochFloor'>,
+  own: Pick<OwnReplica, 'replica' | 'epochFloor' | 'durableFloor'>,
 ): boolean {
   // Fast path: this runs for every incoming record, and a replica rarely loses its own writes.
-  if (!provesAmnesia(local, incoming, replica)) return false;
-  return (latestOf(incoming, replica) as Dot).epoch >= epochFloor;
+  if (!provesAmnesia(local, incoming, own.replica)) return false;
+  const theirs = latestOf(incoming, own.replica) as Dot;
+  return theirs.epoch >= own.epochFloor || isDurable(theirs, own);
 }
 
 /**
@@ -231,7 +270,7 @@ export function provesAmnesia(
 
 /**
  * Returns the actor for a write that this replica coordinates. Starts a new epoch unless the replica is certain that it hasn't lost
- * any of its own writes to the key.
+ * any of its own writes to the key. A key also leaves its durable epoch once compaction has shortened its clock.
  */
 export function coordinatingActor(
   local: VectorClock | undefined,
@@ -239,8 +278,13 @@ export function coordinatingActor(
   own: OwnReplica,
 ): Actor {
   const mine = local === undefined ? undefined : latestOf(local, own.replica);
-  const isOpen = mine !== undefined && mine.epoch >= own.epochFloor && !isClosed(mine);
+  const prefersDurable = local !== undefined && isCrowded(local, own.replica);
+  const isOpen =
+    mine !== undefined &&
+    !isClosed(mine) &&
+    (isDurable(mine, own) ? prefersDurable : mine.epoch >= own.epochFloor);
   if (!isOpen || own.opensEpoch === true || provesAmnesia(local, context, own.replica)) {
+    if (prefersDurable) return { replica: own.replica, epoch: own.nextEpoch(true) };
     return { replica: own.replica, epoch: own.nextEpoch() };
   }
   return mine;

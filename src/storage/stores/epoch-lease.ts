@@ -5,7 +5,7 @@
  */
 
 import { assert } from '../../core/assert.ts';
-import type { Actor, OwnReplica } from '../../core/causality/clocks.ts';
+import { type Actor, durableEpochStep, type OwnReplica } from '../../core/causality/clocks.ts';
 import { nextReplicaId, type ReplicaId } from '../../core/identity.ts';
 import type { Env } from '../../env/env.ts';
 
@@ -16,6 +16,8 @@ export interface StoredEpochs {
   readonly lease: number;
   /** The lowest epoch in which new dots may be issued. Dots in lower epochs may have been sent to peers and then lost locally. */
   readonly floor: number;
+  /** Like `floor`, but for durable epochs. A crash doesn't raise it, unless the store may have lost a synced write. */
+  readonly durableFloor: number;
 }
 
 /** The number of epochs in one lease. Each key uses one epoch when this store first writes it. A restart discards unused epochs. */
@@ -42,7 +44,7 @@ export function nextLease(stored: StoredEpochs, firstId: number, env: Env): Stor
   // entry.
   const isUsedUp = isFull || (next !== firstId && env.rarePath('epochs-used-up'));
   return isUsedUp
-    ? { replicaId: next, lease: 1 + size, floor: 0 }
+    ? { replicaId: next, lease: 1 + size, floor: 0, durableFloor: 0 }
     : { ...stored, lease: stored.lease + size };
 }
 
@@ -84,24 +86,35 @@ export class EpochLease implements OwnReplica {
     return this.#stored.floor;
   }
 
+  get durableFloor(): number {
+    return this.#stored.durableFloor;
+  }
+
   /** The last epoch issued in this run or an earlier one. */
   get newest(): Actor {
     return { replica: this.replica, epoch: this.#next - 1 };
   }
 
-  /** The number of epochs left in the current lease. */
+  /** The number of epochs left in the current lease, or 0 if `nextEpoch` has none to return. */
   get epochsLeft(): number {
-    return this.#stored.lease - this.#next;
+    return Math.max(0, this.#stored.lease - this.#nextOrdinary);
+  }
+
+  get #nextOrdinary(): number {
+    return this.#next % durableEpochStep === 0 ? this.#next + 1 : this.#next;
   }
 
   /**
    * Returns an unused epoch of `replica`. Call `ensureEpochs` first, because an epoch must be available. This method is synchronous
    * so that a record can be read, updated and queued in one step.
    */
-  nextEpoch(): number {
+  nextEpoch(prefersDurable = false): number {
     if (this.epochsLeft <= refillAt) this.#startRefill();
     assert(this.epochsLeft > 0, 'an epoch must be leased before it is used');
-    return this.#next++;
+    const durable = Math.ceil(this.#next / durableEpochStep) * durableEpochStep;
+    const epoch = prefersDurable && durable < this.#stored.lease ? durable : this.#nextOrdinary;
+    this.#next = epoch + 1;
+    return epoch;
   }
 
   /** Resolves when an epoch is available. It has to wait only after a burst of new keys. Rejects if the store has failed. */
@@ -117,7 +130,7 @@ export class EpochLease implements OwnReplica {
    */
   async raiseFloor(): Promise<void> {
     while (this.#refill !== undefined) await this.#refill;
-    this.#renew({ ...this.#stored, floor: this.#next });
+    this.#renew({ ...this.#stored, floor: this.#next, durableFloor: this.#next });
     await this.#refill;
   }
 

@@ -70,6 +70,7 @@ const names = [
   'epoch-lease',
   'epoch-floor',
   'epoch-replica',
+  'epoch-durable',
   'high-water',
   'ended-clean',
   'buffered-dots',
@@ -200,16 +201,18 @@ export async function readIdentity(
   }
   const optional = (name: IdentityName): number => (present.has(name) ? integer(name) : 0);
   const replicaId = integer('replica');
+  const durable = present.has('epoch-durable') ? required('epoch-durable') : undefined;
+  const epochs = {
+    replicaId: optional('epoch-replica') || replicaId,
+    lease: integer('epoch-lease'),
+    floor: integer('epoch-floor'),
+  };
   return {
     clusterId,
     format,
     writtenFormat: optional('written-format'),
     replicaId,
-    epochs: {
-      replicaId: optional('epoch-replica') || replicaId,
-      lease: integer('epoch-lease'),
-      floor: integer('epoch-floor'),
-    },
+    epochs: { ...epochs, durableFloor: durableFloorIn(durable, epochs) },
     highWaterMicros: integer('high-water'),
     endedClean: flag('ended-clean'),
     bufferedDots: flag('buffered-dots'),
@@ -329,11 +332,32 @@ export function remove(name: IdentityName): EngineOperation {
 
 export function putEpochs(
   crc32: Crc32,
-  { replicaId, floor, lease }: StoredEpochs,
+  { replicaId, floor, lease, durableFloor }: StoredEpochs,
 ): readonly EngineOperation[] {
   return [
+    put(crc32, 'epoch-durable', durableEntry(durableFloor, { floor, lease })),
     put(crc32, 'epoch-replica', number64(replicaId)),
     put(crc32, 'epoch-floor', number64(floor)),
     put(crc32, 'epoch-lease', number64(lease)),
   ];
+}
+
+function durableEntry(
+  durableFloor: number,
+  { floor, lease }: Pick<StoredEpochs, 'floor' | 'lease'>,
+): Uint8Array {
+  return Uint8Array.of(...number64(durableFloor), ...number64(floor), ...number64(lease));
+}
+
+/**
+ * The entry counts only together with the floor and the lease that it was written with. A program that doesn't know about durable epochs
+ * therefore ends them all when it takes a lease or raises the floor.
+ */
+function durableFloorIn(
+  entry: Uint8Array | undefined,
+  epochs: Pick<StoredEpochs, 'floor' | 'lease'>,
+): number {
+  if (entry === undefined) return epochs.lease;
+  const durableFloor = readNumber64(entry.subarray(0, 8)) ?? epochs.lease;
+  return equalBytes(entry, durableEntry(durableFloor, epochs)) ? durableFloor : epochs.lease;
 }

@@ -1,14 +1,16 @@
 import { crc32 } from 'node:zlib';
-import { beforeEach, describe, expect, test } from 'vitest';
+import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { ControlledEngine } from '../../../test/support/fakes/controlled-engine.ts';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { durableEpochStep } from '../../core/causality/clocks.ts';
 import { newestFormat } from '../../core/format-numbers.ts';
 import { nextReplicaId, nodeId, partitionId, storeOf } from '../../core/identity.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { EngineError, type StorageEngine } from '../engine.ts';
 import { openMemoryEngine } from '../engines/memory.ts';
+import { number64 } from '../number64.ts';
 import { sealValue } from '../value-envelope.ts';
-import { IdentityError, type IdentityOptions } from './identity-format.ts';
+import { IdentityError, type IdentityOptions, put } from './identity-format.ts';
 import type { IdentityStore } from './identity-store.ts';
 import { openIdentityStore } from './open-identity-store.ts';
 import { RecordStore } from './record-store.ts';
@@ -110,7 +112,7 @@ describe('identity', () => {
     await open();
     const stored: [Uint8Array, Uint8Array][] = [];
     for await (const [key, value] of engine.entries(everything)) stored.push([key, value]);
-    expect(stored).toHaveLength(12);
+    expect(stored).toHaveLength(13);
     for (const [key, value] of stored) {
       for (let byte = 0; byte < value.length; byte++) {
         const flipped = value.slice();
@@ -120,7 +122,7 @@ describe('identity', () => {
       }
       await engine.write([{ kind: 'delete', key }], { sync: true });
       // These entries are optional.
-      const isOptional = ['\0epoch-replica', '\0written-format'].includes(
+      const isOptional = ['\0epoch-replica', '\0epoch-durable', '\0written-format'].includes(
         Buffer.from(key).toString('latin1'),
       );
       if (!isOptional) await expect(open()).rejects.toMatchObject({ code: 'damaged' });
@@ -299,9 +301,35 @@ describe('the epoch floor', () => {
       get: engine.get.bind(engine),
       write: engine.write.bind(engine),
       entries: engine.entries.bind(engine),
+      flush: engine.flush.bind(engine),
     });
-    expect((await open({}, shortened)).epochs.epochFloor).toBeGreaterThan(used);
+    const { epochFloor, durableFloor } = (await open({}, shortened)).epochs;
+    expect(Math.min(epochFloor, durableFloor)).toBeGreaterThan(used);
   });
+
+  test('a durable epoch survives a crash, but not a raised floor', async () => {
+    const first = await open();
+    const ordinary = Array.from({ length: 100 }, () => first.epochs.nextEpoch());
+    const durable = first.epochs.nextEpoch(true);
+    expect([...ordinary, durable].filter((epoch) => epoch % durableEpochStep === 0)).toEqual([durable]);
+    await first.markBufferedDots();
+    const flush = vi.spyOn(engine, 'flush');
+    const second = await open();
+    expect(flush).toHaveBeenCalledOnce();
+    expect(second.epochs.epochFloor).toBeGreaterThan(durable);
+    expect(second.epochs.durableFloor).toBeLessThanOrEqual(durable);
+    await second.epochs.raiseFloor();
+    expect((await open()).epochs.durableFloor).toBeGreaterThan(durable);
+  });
+
+  test.for(['epoch-lease', 'epoch-floor'] as const)(
+    'durable epochs end if another program writes %s',
+    async (name) => {
+      const durable = (await open()).epochs.nextEpoch(true);
+      await engine.write([put(crc32, name, number64(10_002))], { sync: true });
+      expect((await open()).epochs.durableFloor).toBeGreaterThan(durable);
+    },
+  );
 
   test('records buffered dots with one synced write per run', async () => {
     const syncs: boolean[] = [];

@@ -34,10 +34,13 @@ export interface SimulatedEvent {
 
 /** The number of events scheduled per batch of immediates. */
 const batch = 64;
+const sweepMin = 1_024;
 
 export class Scheduler {
   readonly #heap: SimulatedEvent[] = [];
   readonly #observers: (() => void)[] = [];
+  /** The size at which the heap is swept next. */
+  #sweepAt = sweepMin;
   #nowMicros = 0;
   #sequence = 0;
   #executed = 0;
@@ -82,7 +85,15 @@ export class Scheduler {
       run,
     };
     this.#push(event);
+    if (this.#heap.length >= this.#sweepAt) this.#sweep();
     return event;
+  }
+
+  /** Drops the events that will never run. The timers of a crashed process would otherwise keep all of its memory alive. */
+  #sweep(): void {
+    for (const event of this.#heap.splice(0))
+      if (event.run !== undefined && event.owner.state !== 'halted') this.#push(event);
+    this.#sweepAt = Math.max(sweepMin, 2 * this.#heap.length);
   }
 
   cancel(event: SimulatedEvent): void {
