@@ -78,6 +78,8 @@ export class ReplicatedWrite {
   #isCorruptEarly = false;
   /** True from the time that the write stops waiting for the local disk until that disk has stored it. */
   #isBypassing = false;
+  /** See `WrittenVersion.isHeld`. */
+  #isHeld = false;
   /** True if the write must replace earlier ones, and hasn't read them. */
   #mayBeOutranked = false;
   #rankWait: RankWait | undefined;
@@ -158,7 +160,8 @@ export class ReplicatedWrite {
       this.#made = { dot, context, bytes, replayed, versionsHeld, state: record.state };
       this.#mayBeOutranked = !read && !replayed && options.needsMajority && winsByTimestamp(intent, bucket);
       checkSiblings(this.#deps, bucket, recordKey, record);
-      if (!replayed) this.#send(this.#made);
+      this.#isHeld = outcome.isHeld === true;
+      if (!replayed && !this.#isHeld) this.#send(this.#made);
       else this.#checkDiskLater();
       if (stored === undefined) this.#stored(this.#made);
       else storing.add(stored, this);
@@ -215,7 +218,7 @@ export class ReplicatedWrite {
     const { strength, durability, outranked } = this.#operation;
     const made = this.#made;
     const isFast = this.#deps.bypass.fasterReplicas(this.#plan.placed, strength).length === 0;
-    if (isFast || (made === undefined && outranked !== undefined)) this.#checkDiskLater();
+    if (isFast || this.#isHeld || (made === undefined && outranked !== undefined)) this.#checkDiskLater();
     else if (made === undefined) {
       this.#state = 'overdue';
       this.#end({ kind: 'stalled' });
@@ -367,7 +370,7 @@ export class ReplicatedWrite {
     const { replica, repairs } = this.#deps;
     const { bucket, recordKey } = this.#operation;
     this.#corruption = replica.corruptionOf(recordKey);
-    // If the write is a retry, the version hasn't been sent yet, because the original attempt had to reach the disk first.
+    // A held write or a retry hasn't been sent yet, because its version had to reach the disk first.
     const core = this.#sent?.core ?? this.#send(version);
     this.#deps.diskChecks.delete(this);
     this.#isBypassing = false;

@@ -12,6 +12,7 @@ import {
   sameClock,
   sameDot,
   withOneEpoch,
+  withoutDurableEpochs,
 } from '../core/causality/clocks.ts';
 import { isStoredAsCopied } from '../core/causality/copied-record.ts';
 import { makeRoom } from '../core/causality/read-first.ts';
@@ -39,6 +40,7 @@ import type {
   Queued,
   RejectedWrite,
 } from './core/write-outcome.ts';
+import { HeldWrites } from './held-writes.ts';
 import type { HiddenTombstones } from './hidden-tombstones.ts';
 import {
   type CurrentRecord,
@@ -104,6 +106,7 @@ export class Replica {
   readonly #deps: ReplicaDependencies;
   readonly #options: ReplicaOptions;
   readonly #pending: PendingRecords;
+  readonly #held = new HeldWrites();
   /** True once `markBufferedDots` has completed. */
   #areDotsMarked = false;
 
@@ -172,7 +175,8 @@ export class Replica {
 
   /**
    * Creates a version as the key's coordinating replica and queues it for the disk in one synchronous step. The version may be sent
-   * to other replicas immediately. If the process crashes first, the version may be lost locally, but its dot is never reused.
+   * to other replicas immediately, unless `isHeld`. If the process crashes first, the version may be lost locally, but its dot is never
+   * reused.
    */
   coordinate(
     key: PlacedKey,
@@ -230,7 +234,11 @@ export class Replica {
       begun = replayed;
       // On a retry, write the record again if the caller wants an fsync, because the first attempt may not have been synced.
       const isWritten = !replayed || kept !== held || options.sync || !this.#isStored(key, held);
-      const stored = isWritten ? this.store(key, current, record, bytes, options) : held?.stored;
+      const isHeld = this.#held.mustHold(key.recordKey, held?.record.clock, record.clock, identity);
+      const stored = isWritten
+        ? this.store(key, current, record, bytes, isHeld ? fsynced : options)
+        : held?.stored;
+      if (isHeld && stored !== undefined) this.#held.queued(key.recordKey, record.clock, identity, stored);
       if (isWritten) {
         for (const version of record.versions) {
           if (sameDot(version.dot, dot) && !isReclaimed(version))
@@ -240,7 +248,7 @@ export class Replica {
         const update = record.state?.updates.findLast((made) => sameDot(made, dot));
         if (update !== undefined) this.#deps.requests.rememberUpdate(key.recordKey, update);
       }
-      const written = { kind: 'written', dot, context, record, bytes, replayed } as const;
+      const written = { kind: 'written', dot, context, record, bytes, replayed, isHeld } as const;
       if (decision.kind === 'replayed' || decision.made === undefined) return { outcome: written, stored };
       this.#deps.requests.learn(key.recordKey, record, held?.record.clock);
       return { outcome: { ...written, made: decision.made }, stored };
@@ -421,17 +429,18 @@ export class Replica {
     { peers, needsMajority = false, attempt, from, outranked }: Parameters<Replica['coordinate']>[2],
   ): WriteDecision {
     const local = from ?? held?.record;
+    const isSettled = held !== undefined && this.#deps.hidden?.isSettled(key, held) === true;
     const rules: UpdateRules = {
       isUpgraded: this.#deps.identity.isUpgraded,
       bucket: key.bucket,
-      own,
+      own: isSettled ? withoutDurableEpochs(own) : own,
       nowMicros: this.#deps.clusterMicros(),
       isTimeInDoubt: this.#deps.isTimeInDoubt(),
       requests: { memory: this.#deps.requests, recordKey: key.recordKey },
       peers: peers ?? 'unread',
       needsMajority,
       attempt,
-      isSettled: held !== undefined && this.#deps.hidden?.isSettled(key, held) === true,
+      isSettled,
       membersMax: this.#options.membersMax,
       tick: (after) => this.#deps.clock.tick(after),
     };
@@ -457,6 +466,7 @@ export class Replica {
 }
 
 const absent: CurrentRecord = { kind: 'absent' };
+const fsynced = { sync: true } as const;
 /** A rewind has no other reason for a conflict. */
 const passedDryRun = {
   outcome: { kind: 'rejected', why: 'conflict', record: undefined },

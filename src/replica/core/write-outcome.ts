@@ -40,6 +40,8 @@ export interface WrittenVersion extends Pick<AppliedWrite, 'made'> {
   readonly bytes: Uint8Array;
   /** True if the request ID was already known, so nothing new was written. */
   readonly replayed: boolean;
+  /** True if the record must not leave this node until it is stored. See held-writes.ts. */
+  readonly isHeld?: boolean;
 }
 
 /** The write would violate a condition or limit. Nothing was stored. */

@@ -5,6 +5,7 @@ import { brokenBackups } from './broken-backups.ts';
 import { brokenCaches } from './broken-caches.ts';
 import { brokenCausality } from './broken-causality.ts';
 import { brokenClaims } from './broken-claims.ts';
+import { brokenCleanup } from './broken-cleanup.ts';
 import { brokenClocks } from './broken-clocks.ts';
 import { brokenCombinations } from './broken-combinations.ts';
 import { brokenCoordination } from './broken-coordination.ts';
@@ -29,6 +30,7 @@ export const allBrokenVersions: readonly BrokenVersion[] = [
   ...brokenStorage,
   ...brokenCaches,
   ...brokenRepair,
+  ...brokenCleanup,
   ...brokenReconfiguration,
   ...brokenAddresses,
   ...brokenFounding,

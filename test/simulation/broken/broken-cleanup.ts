@@ -1,0 +1,131 @@
+/** Bugs in durable epochs, and in the stored progress of tombstone collection and vector clock compaction. */
+
+import type { BrokenVersion } from './broken-version.ts';
+
+const write = 'src/coordinator/replicated-write.ts';
+const replica = 'src/replica/replica.ts';
+const identity = 'src/storage/stores/open-identity-store.ts';
+const closing = 'src/repair/epoch-closing.ts';
+const exchanges = 'src/repair/anti-entropy/exchange-log.ts';
+
+const crashLoop = 'test/simulation/scenarios/crash-loop.test.ts';
+const heldWrites = 'src/replica/held-writes.test.ts';
+const identityTest = 'src/storage/stores/identity-store.test.ts';
+const closingTest = 'src/repair/epoch-closing.test.ts';
+const exchangesTest = 'src/repair/anti-entropy/exchange-log.test.ts';
+
+const reusedDots = 'riak_kv#679: a replica forgets its own writes, and counts from an earlier number';
+const earlyPruning = 'vector clocks pruned by length: an old entry is forgotten while a replica is behind';
+const earlyCollection = 'Cassandra: tombstones are purged before all replicas have been repaired';
+
+export const brokenCleanup: readonly BrokenVersion[] = [
+  {
+    name: 'durable-write-sent-early',
+    bug: 'a write of a durable epoch is replicated before it is on disk, so a crash lets the replica reuse its dot',
+    repeats: reusedDots,
+    caughtBy: crashLoop,
+    patches: [{ file: write, was: '!replayed && !this.#isHeld', becomes: '!replayed' }],
+  },
+  {
+    name: 'durable-write-bypasses-the-disk',
+    bug: 'a write of a durable epoch stops waiting for a slow disk',
+    repeats: reusedDots,
+    caughtBy: crashLoop,
+    patches: [{ file: write, was: 'isFast || this.#isHeld', becomes: 'isFast' }],
+  },
+  {
+    name: 'durable-write-not-synced',
+    bug: 'a buffered write of a durable epoch is replicated without an fsync',
+    repeats: reusedDots,
+    caughtBy: heldWrites,
+    patches: [{ file: replica, was: 'isHeld ? fsynced : options', becomes: 'options' }],
+  },
+  {
+    name: 'durable-epoch-left-early',
+    bug: 'a peer sees a later epoch while a crash can still take the key back to its durable one',
+    repeats: earlyPruning,
+    caughtBy: heldWrites,
+    patches: [{ file: 'src/replica/held-writes.ts', was: 'this.#leaving.add(name);', becomes: '' }],
+  },
+  {
+    name: 'durable-epoch-outlives-its-tombstone',
+    bug: 'a crash that undoes the removal of a tombstone takes the key back to an earlier epoch',
+    repeats: earlyPruning,
+    caughtBy: heldWrites,
+    patches: [{ file: replica, was: 'isSettled ? withoutDurableEpochs(own) : own', becomes: 'own' }],
+  },
+  {
+    name: 'lost-durable-writes-unnoticed',
+    bug: 'a replica continues a durable epoch although a peer has shown that it lost writes of that epoch',
+    repeats: reusedDots,
+    caughtBy: heldWrites,
+    patches: [{ file: 'src/core/causality/clocks.ts', was: ' || isDurable(theirs, own)', becomes: '' }],
+  },
+  {
+    name: 'durable-epoch-survives-a-torn-log',
+    bug: 'a replica continues its durable epochs although its log may have lost synced writes',
+    repeats: reusedDots,
+    caughtBy: identityTest,
+    patches: [{ file: identity, was: '? lease : durableFloor', becomes: '? durableFloor : durableFloor' }],
+  },
+  {
+    name: 'durable-epoch-survives-a-rollback',
+    bug: 'a replica continues its durable epochs after an earlier release has written to them',
+    repeats: reusedDots,
+    caughtBy: identityTest,
+    patches: [
+      {
+        file: 'src/storage/stores/identity-format.ts',
+        was: 'equalBytes(entry, durableEntry(durableFloor, epochs))',
+        becomes: 'true',
+      },
+    ],
+  },
+  {
+    name: 'proof-stored-before-its-records',
+    bug: 'the proof for compaction survives a power failure that loses the records it relies on',
+    repeats: earlyPruning,
+    caughtBy: closingTest,
+    patches: [{ file: closing, was: 'await flush();', becomes: '' }],
+  },
+  {
+    name: 'proof-returns-after-a-restart',
+    bug: 'a restart brings back the proof for compaction that a corrupt record had voided',
+    repeats: earlyPruning,
+    caughtBy: closingTest,
+    patches: [{ file: closing, was: 'if (this.#isStored)', becomes: 'if (false)' }],
+  },
+  {
+    name: 'proof-used-by-a-copy',
+    bug: 'a copied store relies on the proof for compaction that the original has made',
+    repeats: earlyPruning,
+    caughtBy: closingTest,
+    patches: [{ file: closing, was: 'isOwn ? stored.history : undefined', becomes: 'stored?.history' }],
+  },
+  {
+    name: 'exchanges-survive-a-missed-change',
+    bug: 'a node that crashes just after storing a new placement keeps the exchanges of the old one',
+    repeats: earlyCollection,
+    caughtBy: exchangesTest,
+    patches: [
+      {
+        file: exchanges,
+        was: 'isKnown ? (JSON.parse(stored) as Coverage)',
+        becomes: 'isKnown ? { ...JSON.parse(stored), owners: ownersOf(layout.map) }',
+      },
+    ],
+  },
+  {
+    name: 'bucket-age-forgotten',
+    bug: 'after a restart, exchanges from before a bucket was created count for its records',
+    repeats: earlyCollection,
+    caughtBy: exchangesTest,
+    patches: [
+      {
+        file: exchanges,
+        was: 'JSON.stringify(coverage)',
+        becomes: 'JSON.stringify({ ...coverage, bucketsSinceMs: [] })',
+      },
+    ],
+  },
+];
