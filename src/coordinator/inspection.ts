@@ -8,6 +8,7 @@ import { decodeShownRecord } from '../core/linearizable/shown-record.ts';
 import { isReliable } from '../core/partition-state.ts';
 import type { Slowness } from '../core/slowness.ts';
 import { crc32 } from '../env/crc32.ts';
+import type { LookupResponse, LookupResponses } from './core/attempt-lookup.ts';
 import { meetsGroup } from './core/read-responses.ts';
 import type { ReplicaView, WriteOutcomeResult } from './operation.ts';
 import type { FindResponse, ReplicaClient, ReplicaReadResponse } from './replica-client.ts';
@@ -61,13 +62,13 @@ function viewOf(response: ReplicaReadResponse): ReplicaView['response'] {
   }
 }
 
-export type FoundWrite =
-  | WriteOutcomeResult
-  | {
-      readonly kind: 'unmet';
-      readonly shortfall: Shortfall;
-      readonly failures: readonly ReplicaFailure[];
-    };
+export interface UnmetLookup {
+  readonly kind: 'unmet';
+  readonly shortfall: Shortfall;
+  readonly failures: readonly ReplicaFailure[];
+}
+
+export type FoundWrite = WriteOutcomeResult | UnmetLookup;
 
 /**
  * Looks up a write by request ID, and resolves as soon as any replica has it. The result is `not-seen` only if two conditions hold.
@@ -76,36 +77,60 @@ export type FoundWrite =
  */
 export async function findWrite(
   clients: readonly ReplicaClient[],
-  { recordKey, mapVersion }: AskedKey,
+  key: AskedKey,
   requestId: Uint8Array,
   groups: readonly ResponseGroup[],
   timeoutMs: number,
   slow?: Slowness,
 ): Promise<FoundWrite> {
+  return (await askForWrite(clients, key, requestId, { groups, timeoutMs, slow })).result;
+}
+
+export interface LookupOptions {
+  readonly groups: readonly ResponseGroup[];
+  readonly timeoutMs: number;
+  readonly slow?: Slowness | undefined;
+  /** Waits for the other replicas even after one has reported the write. */
+  readonly asksAll?: boolean;
+}
+
+/** Like `findWrite`, but also returns each replica's response. */
+export async function askForWrite(
+  clients: readonly ReplicaClient[],
+  { recordKey, mapVersion }: AskedKey,
+  requestId: Uint8Array,
+  { groups, timeoutMs, slow, asksAll = false }: LookupOptions,
+): Promise<{ readonly result: FoundWrite; readonly responses: LookupResponses }> {
   const { promise, resolve } = Promise.withResolvers<FoundWrite>();
   const failures: ReplicaFailure[] = [];
-  const unseen = new Set<NodeId>();
+  const responses = new Map<NodeId, LookupResponse>();
   const reliable = new Set<NodeId>();
   const awaited = new Set(clients.map(({ node }) => node));
-  const hasResponded = (node: NodeId): boolean => unseen.has(node);
+  let applied: WriteOutcomeResult | undefined;
+  const hasResponded = (node: NodeId): boolean => responses.has(node);
   const isTrusted = (node: NodeId): boolean => reliable.has(node);
   const decide = (): void => {
+    if (applied !== undefined && !asksAll) resolve(applied);
     if (![...awaited].every((node) => slow?.isStalled(node))) return;
     const lacking = groups.find(
       (group) => !meetsGroup(group, countIn(group, hasResponded), countIn(group, isTrusted)),
     );
-    if (lacking === undefined) resolve({ kind: 'not-seen' });
+    if (lacking === undefined) resolve(applied ?? { kind: 'not-seen' });
     else if (awaited.size === 0)
-      resolve({ kind: 'unmet', shortfall: shortfallOf(lacking, countIn(lacking, isTrusted)), failures });
+      resolve(
+        applied ?? { kind: 'unmet', shortfall: shortfallOf(lacking, countIn(lacking, isTrusted)), failures },
+      );
   };
   for (const client of clients) {
     const found = (response: FindResponse): void => {
       awaited.delete(client.node);
-      if (response.kind === 'found')
-        resolve({ kind: 'applied', dot: response.dot, fingerprint: response.fingerprint });
-      else if (response.kind === 'failed') failures.push({ node: client.node, reason: response.reason });
-      else {
-        if (response.state !== 'empty') unseen.add(client.node);
+      if (response.kind === 'failed') failures.push({ node: client.node, reason: response.reason });
+      else if (response.kind === 'found') {
+        applied ??= { kind: 'applied', dot: response.dot, fingerprint: response.fingerprint };
+        responses.set(client.node, response);
+        reliable.add(client.node);
+      } else {
+        if (response.state !== 'empty') responses.set(client.node, response);
         if (isReliable(response.state)) reliable.add(client.node);
         else failures.push({ node: client.node, reason: 'syncing' });
       }
@@ -116,5 +141,5 @@ export async function findWrite(
   const watches = [...awaited].map((node) => slow?.watch(node, decide));
   const result = await promise;
   for (const stopWatching of watches) stopWatching?.();
-  return result;
+  return { result, responses };
 }

@@ -1,9 +1,9 @@
 /** Reads a key's other replicas for a write that depends on them. core/causality/read-first.ts decides which writes do. */
 
-import { emptyClock } from '../core/causality/clocks.ts';
-import { withKnownEpochs } from '../core/causality/coordinated-write.ts';
+import { covers, emptyClock, sameDot } from '../core/causality/clocks.ts';
+import { mayBeUnmarkedRetry, withKnownEpochs } from '../core/causality/coordinated-write.ts';
 import type { ReadNeed } from '../core/causality/read-first.ts';
-import { type CausalContext, emptyContext } from '../core/causality/record.ts';
+import { type CausalContext, emptyContext, type VersionedRecord } from '../core/causality/record.ts';
 import type { FoundAttempt } from '../core/causality/request-memory.ts';
 import {
   areMajorities,
@@ -12,17 +12,20 @@ import {
   quorumOf,
   type ResponseGroup,
 } from '../core/consistency-level.ts';
-import { OperationError, requireLevel } from '../core/failure.ts';
+import { OperationError, requireLevel, shortfallOf, unmetLevel } from '../core/failure.ts';
 import type { PeerRecords } from '../replica/core/write-outcome.ts';
-import { findWrite } from './inspection.ts';
+import { isForgotten, type LookupResponses, rankOfAttempt } from './core/attempt-lookup.ts';
+import { askForWrite } from './inspection.ts';
 import type { WriteOperation } from './operation.ts';
 import { type ReadCoordinator, readFailure } from './read-coordinator.ts';
 import type { Repairs } from './read-repair.ts';
-import type { CoordinatorParts } from './replica-client.ts';
+import type { CoordinatingReplica, CoordinatorParts } from './replica-client.ts';
+import { winsByTimestamp } from './restamp.ts';
 import type { WritePlan } from './write-plan.ts';
 
 export interface ReadBeforeWriteDependencies
   extends Pick<CoordinatorParts, 'env' | 'self' | 'lists' | 'clientOf' | 'slow'> {
+  readonly replica: Pick<CoordinatingReplica, 'mayBeRetry'>;
   readonly repairs: Pick<Repairs, 'later'>;
   readonly readsFor: (operation: WriteOperation) => Pick<ReadCoordinator, 'peek'>;
 }
@@ -38,6 +41,14 @@ function timeFor(step: keyof typeof shares, leftMs: number): number {
   return Math.min(leftMs, sharedMsMax) * shares[step];
 }
 
+interface ReadRecords extends PeerRecords {
+  readonly merged: VersionedRecord | undefined;
+  /** The replicas that the write's level draws its quorum from. */
+  readonly quorum: readonly ResponseGroup[];
+  /** True if the write must fail unless a quorum responds. */
+  readonly isStrict: boolean;
+}
+
 /**
  * Rejects with OperationError if the write's own level needs a quorum, and none responds. Any other write continues with the records
  * that it has got.
@@ -45,9 +56,77 @@ function timeFor(step: keyof typeof shares, leftMs: number): number {
 export async function readBeforeWrite(
   deps: ReadBeforeWriteDependencies,
   operation: WriteOperation,
-  { placed, groups, alive }: WritePlan,
+  plan: WritePlan,
   need: ReadNeed,
 ): Promise<PeerRecords> {
+  const { intent, bucket } = operation;
+  const { clock } = deps.env;
+  const isBackdated = intent.requestId !== undefined && winsByTimestamp(intent, bucket);
+  const startedMs = isBackdated ? clock.monotonicMs() : undefined;
+  const read = await readRecords(deps, operation, plan, need, undefined);
+  const { peers, found } = read;
+  const asFirstAttempt = (): PeerRecords => ({
+    peers,
+    found,
+    readMs: startedMs && clock.monotonicMs() - startedMs,
+  });
+  // The lookup follows the read, so that it knows about every attempt that those records have replaced.
+  const retry = operation.outranked ? undefined : (need.retry ?? unmarkedRetry(deps, operation, plan, read));
+  if (retry === undefined || !deps.lists.isCurrent(plan.placed)) return asFirstAttempt();
+  const { attempt, responses } = await findEarlierAttempt(deps, operation, plan, read, retry);
+  if (attempt === undefined) {
+    // An unmarked write is nearly always a first attempt, which a gap must not stop.
+    if (need.retry !== undefined && read.isStrict && isForgotten(read.quorum, responses))
+      throw new OperationError({ kind: 'request-forgotten' });
+    return asFirstAttempt();
+  }
+  const hasAttempt = covers(read.merged?.clock ?? emptyClock, attempt.dot);
+  const last = hasAttempt ? read : await readRecords(deps, operation, plan, need, attempt);
+  const isAttemptOutranked = isOutranked(operation, plan, last, attempt, responses);
+  return { peers: last.peers, found: last.found, attempt, isAttemptOutranked };
+}
+
+/** An unmarked write looks for an earlier attempt only if its read can't rule one out. */
+function unmarkedRetry(
+  { replica }: ReadBeforeWriteDependencies,
+  { intent, recordKey }: WriteOperation,
+  { placed: { partition } }: WritePlan,
+  { found, merged }: ReadRecords,
+): ReadNeed['retry'] {
+  if (intent.kind !== 'write' || intent.requestId === undefined || !mayBeUnmarkedRetry(intent))
+    return undefined;
+  const { requestId, value } = intent;
+  // A replica doesn't note the writes that it skips while a key has a CRDT.
+  const deletesCrdt = value === undefined && merged?.state !== undefined;
+  const mayBeRetry = deletesCrdt || replica.mayBeRetry({ recordKey, partition }, requestId, found);
+  return mayBeRetry ? { requestId, mustFind: false } : undefined;
+}
+
+/** Returns true if the retry must get a later timestamp than its first attempt. Throws OperationError if the replicas can't tell. */
+function isOutranked(
+  { intent, bucket }: WriteOperation,
+  { alive }: WritePlan,
+  { merged, quorum, isStrict }: ReadRecords,
+  { dot }: FoundAttempt,
+  responses: LookupResponses,
+): boolean {
+  const latest = merged?.versions[0];
+  if (!isStrict || !winsByTimestamp(intent, bucket) || latest === undefined) return false;
+  if (sameDot(latest.dot, dot) || covers(latest.clock, dot)) return false;
+  const rank = rankOfAttempt(quorum, responses, latest.writtenAt);
+  if (rank !== 'unknown') return rank === 'outranked';
+  const shortfall = shortfallOf({ responses: responses.size + 1 }, responses.size);
+  throw unmetLevel({ outcome: 'unknown', ...shortfall, alive, failures: [] });
+}
+
+/** With `attempt`, the read looks for a replica that has that attempt. */
+async function readRecords(
+  deps: ReadBeforeWriteDependencies,
+  operation: WriteOperation,
+  { placed, groups, alive }: WritePlan,
+  need: ReadNeed,
+  attempt: FoundAttempt | undefined,
+): Promise<ReadRecords> {
   const { env, self, lists, repairs } = deps;
   const { bucket, recordKey, strength, deadlineMs } = operation;
   const isMajority = areMajorities(groups);
@@ -55,8 +134,6 @@ export async function readBeforeWrite(
   const isQuorum = groups.every(({ nodes, responses }) => responses === quorumOf(nodes.length));
   const quorum = isQuorum ? groups : requireLevel(quorumLevelOf(strength), placed, 'read').groups;
   const levels = need.asksWriteLevel && isMajority && !isQuorum ? [groups, quorum] : [quorum];
-  // Look up the earlier attempt first, so that the records include it.
-  const attempt = need.retry && (await findEarlierAttempt(deps, operation, placed, quorum, need.retry));
   const minContext = wantedContext(need, attempt);
   if (minContext !== undefined && !isStrict) levels.push([{ nodes: placed.replicas, responses: 1 }]);
 
@@ -78,29 +155,44 @@ export async function readBeforeWrite(
   return {
     peers: hasQuorum ? 'quorum' : 'asked',
     found: core.holdsMerge(self) ? undefined : core.merged,
-    attempt,
+    merged: core.merged,
+    quorum,
+    isStrict,
   };
 }
 
-/** With `mustFind`, the lookup also waits for stalled replicas and other regions. */
+/** With `mustFind`, the lookup also waits for stalled replicas and other regions. Rejects with OperationError. */
 async function findEarlierAttempt(
   { env, lists, clientOf, slow }: ReadBeforeWriteDependencies,
-  { recordKey, deadlineMs }: WriteOperation,
-  { replicas, mapVersion }: WritePlan['placed'],
-  quorum: readonly ResponseGroup[],
+  { recordKey, deadlineMs, intent, bucket }: WriteOperation,
+  { placed, alive }: WritePlan,
+  { quorum, isStrict }: ReadRecords,
   { requestId, mustFind }: NonNullable<ReadNeed['retry']>,
-): Promise<FoundAttempt | undefined> {
-  const clients = lists.up(mustFind ? replicas : nodesWithin(quorum, replicas)).map(clientOf);
-  const timeoutMs = Math.max(1, timeFor('findAttempt', deadlineMs - env.clock.monotonicMs()));
-  const found = await findWrite(
-    clients,
-    { recordKey, mapVersion },
-    requestId,
-    [],
-    timeoutMs,
-    mustFind ? undefined : slow,
-  );
-  return found.kind === 'applied' ? found : undefined;
+): Promise<{ readonly attempt: FoundAttempt | undefined; readonly responses: LookupResponses }> {
+  const { replicas, mapVersion } = placed;
+  const ask = (timeOf: (leftMs: number) => number): ReturnType<typeof askForWrite> =>
+    askForWrite(
+      lists.up(mustFind ? replicas : nodesWithin(quorum, replicas)).map(clientOf),
+      { recordKey, mapVersion },
+      requestId,
+      {
+        groups: isStrict ? quorum : [],
+        timeoutMs: Math.max(1, timeOf(deadlineMs - env.clock.monotonicMs())),
+        slow: mustFind ? undefined : slow,
+        asksAll: winsByTimestamp(intent, bucket),
+      },
+    );
+  let { result, responses } = await ask((leftMs) => timeFor('findAttempt', leftMs));
+  if (result.kind === 'unmet' && result.failures.some(({ reason }) => reason === 'timed-out'))
+    ({ result, responses } = await ask((leftMs) => leftMs * requiredShare));
+  if (result.kind === 'unmet') {
+    const { shortfall, failures } = result;
+    const isMisplaced = failures.some(({ reason }) => reason === 'wrong-layout');
+    // The write starts over under a new cluster map.
+    if (isMisplaced) await lists.waitForNewerMap(placed, deadlineMs);
+    if (lists.isCurrent(placed)) throw unmetLevel({ outcome: 'not-applied', ...shortfall, alive, failures });
+  }
+  return { attempt: result.kind === 'applied' ? result : undefined, responses };
 }
 
 /** Returns the writes to search for. A replica can have all writes of a compacted epoch without having compacted it. */

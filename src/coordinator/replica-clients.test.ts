@@ -21,7 +21,7 @@ function localOf(records: Partial<PlacedRecords>, isSyncing = false) {
   const all: Partial<PlacedRecords> = {
     read: () => ({ kind: 'absent' }),
     merge: () => Promise.resolve({ kind: 'merged', changed: true, synced: true }),
-    findWrite: () => ({ kind: 'unseen' }),
+    findWrite: () => ({ kind: 'unseen', hasGap: false }),
     isHintOutdated: () => false,
     ...records,
   };

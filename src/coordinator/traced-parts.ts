@@ -7,6 +7,7 @@ import type { CoordinatingReplica, CoordinatorParts } from './replica-client.ts'
 export function tracedReplica(replica: CoordinatingReplica, span: Span): CoordinatingReplica {
   return {
     corruptionOf: (recordKey) => replica.corruptionOf(recordKey),
+    mayBeRetry: (...call) => replica.mayBeRetry(...call),
     prepare: () => replica.prepare(),
     coordinate: (key, intent, options) => {
       const queued = replica.coordinate(key, intent, options);

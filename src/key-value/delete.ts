@@ -1,6 +1,6 @@
 import { requireNoCondition } from './linearizable/linearizable-options.ts';
 import { deleteLinearizable } from './linearizable/linearizable-writes.ts';
-import { type ClientOperation, hasRequestId } from './operation.ts';
+import type { ClientOperation } from './operation.ts';
 import { causalityOf, keepsLaterOf, requestIdOf } from './request-options.ts';
 import { writeResponse } from './write-response.ts';
 
@@ -25,7 +25,7 @@ export const deletion: ClientOperation<'delete'> = {
       causality: causalityOf(request.causality, key.bucket, key.recordKey, node.tokens),
       expiry: { kind: 'never' },
       requestId: requestIdOf(options?.requestId, 'options.request_id'),
-      isRetry: hasRequestId(request) && (options?.retry === true || run.how.isRetry),
+      isRetry: run.retryMark,
       startByMicros: options?.startByMicros,
       ...(keepsLater && { keepsLater }),
     } as const;

@@ -35,7 +35,7 @@ export const put: ClientOperation<'put'> = {
       inheritsExpiry: asked.inheritsExpiry,
       requestId,
       expirySum: requestId && expirySumOf(request.expiry),
-      isRetry: requestId !== undefined && (options?.retry === true || run.how.isRetry),
+      isRetry: run.retryMark,
       startByMicros: options?.startByMicros,
       keepsLater: keepsLaterOf(request),
     } as const;

@@ -1,10 +1,11 @@
 /** GetWriteOutcome looks up a write by request ID, so that a client can recover from a lost response. */
 
-import type { Coordination, ReadOperation, ReadResult } from '../coordinator/operation.ts';
+import type { Coordination, ReadOperation, ReadResult, WriteOperation } from '../coordinator/operation.ts';
 import type { Dot } from '../core/causality/clocks.ts';
 import { type CausalContext, contextAfterWrite, contextOf } from '../core/causality/record.ts';
 import { findAttempt } from '../core/causality/request-memory.ts';
 import { invalid, OperationError } from '../core/failure.ts';
+import type { Env } from '../env/env.ts';
 import { GetWriteOutcomeResponse_Outcome } from '../gen/kindred/v1/kv.ts';
 import { outcomeOfLinearizable } from './linearizable/linearizable-reads.ts';
 import type { ClientOperation } from './operation.ts';
@@ -51,7 +52,7 @@ export const getWriteOutcome: ClientOperation<'getWriteOutcome'> = {
 };
 
 /** Reads the key, but returns `undefined` on failure so that the client still learns that its write was found. */
-export async function readAfterFound(
+async function readAfterFound(
   coordination: Coordination,
   read: ReadOperation,
 ): Promise<ReadResult | undefined> {
@@ -59,6 +60,36 @@ export async function readAfterFound(
     return await coordination.read(read);
   } catch (error) {
     if (error instanceof OperationError) return undefined;
+    throw error;
+  }
+}
+
+/** A replica that is frozen, but not yet known to be down, delays the response by at most this long. */
+const lookupMsMax = 1_000;
+
+/**
+ * Returns true if no replica has stored a touch with this request ID. One replica is enough to revive an expired value, so
+ * all of them must respond, also in other regions.
+ */
+export async function isUnseenEverywhere(
+  { coordination, env }: { readonly coordination: Coordination; readonly env: Env },
+  { bucket, recordKey, deadlineMs, span }: WriteOperation,
+  requestId: Uint8Array,
+): Promise<boolean> {
+  const nowMs = env.clock.monotonicMs();
+  try {
+    const lookup = {
+      bucket,
+      recordKey,
+      strength: { kind: 'level', level: 'all' },
+      fallback: [],
+      minContext: undefined,
+      deadlineMs: nowMs + Math.min((deadlineMs - nowMs) / 2, lookupMsMax),
+      span,
+    } as const;
+    return (await coordination.findWrite(lookup, requestId)).kind === 'not-seen';
+  } catch (error) {
+    if (error instanceof OperationError) return false;
     throw error;
   }
 }

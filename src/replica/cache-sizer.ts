@@ -4,12 +4,12 @@
  * assumes that the node has the machine to itself.
  */
 
-import type { RequestMemory } from '../core/causality/request-memory.ts';
 import { yieldToEventLoop } from '../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
 import type { Timers } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
 import { logFailure } from '../storage/log-failure.ts';
+import type { AttemptStore } from '../storage/stores/attempt-store.ts';
 import { type CacheLimits, lowerLimits, lowMemoryLimits, makeRoomForIndexes } from './core/cache-limits.ts';
 import type { RecordCache } from './record-cache.ts';
 
@@ -18,7 +18,7 @@ export interface CacheSizerDependencies {
   readonly log: Logger;
   readonly store: { indexBytes(): number };
   readonly cache: Pick<RecordCache, 'resize' | 'bytes' | 'digestBytes'>;
-  readonly requests: Pick<RequestMemory, 'bytes' | 'bytesMax'>;
+  readonly requests: Pick<AttemptStore, 'bytes' | 'bytesMax'>;
   /** See `NodeOverrides.freeMemoryShare`. */
   readonly freeMemoryShare: (() => number) | undefined;
 }
@@ -36,8 +36,8 @@ const memoryIntervalMs = 500;
 const stepBytes = 2 ** 20;
 /** The history of request IDs may take this share of the memory that the indexes leave. The rest is for watches and other peaks. */
 const historyShare = 1 / 2;
-/** About two million requests. Growing the index of a longer history would pause the node noticeably. */
-const historyBytesMax = 256 * 2 ** 20;
+/** This indexes about 25 million requests, which take 1.4 GB on disk. */
+const historyBytesMax = 128 * 2 ** 20;
 
 export class CacheSizer implements BackgroundService {
   readonly #deps: CacheSizerDependencies;

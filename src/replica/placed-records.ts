@@ -2,6 +2,7 @@
 
 import type { NodeContext } from '../context/node-context.ts';
 import { MalformedError } from '../core/binary.ts';
+import type { PartitionId } from '../core/identity.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
@@ -121,6 +122,10 @@ export class PlacedRecords {
     return { outcome: { kind: 'merged', changed: outcome === 'stored', synced: true }, stored };
   }
 
+  noteTransfer(partition: PartitionId): void {
+    this.#deps.replica.attempts.noteTransfer(partition);
+  }
+
   findWrite(recordKey: Uint8Array, requestId: Uint8Array): KnownWrite {
     return this.#deps.replica.findWrite(this.place(recordKey), requestId);
   }
@@ -199,10 +204,12 @@ export function replicaCalls(records: PlacedRecords): Pick<PeerCallHandlers, 're
         return replicaError(ReplicaError_Kind.KIND_INVALID, 'a request ID must be 16 bytes long');
       const found = records.findWrite(key, requestId);
       if (found.kind === 'corrupt') return corruptRecord();
-      if (found.kind === 'unseen') return { $case: 'found', value: { found: false, dot: undefined } };
+      if (found.kind === 'unseen')
+        return { $case: 'found', value: { found: false, dot: undefined, hasGap: found.hasGap } };
+      const { dot, fingerprint, outrankedAt, isOwn } = found;
       const reply: ReplyBody = {
         $case: 'found',
-        value: { found: true, dot: found.dot, fingerprint: found.fingerprint?.toString() },
+        value: { found: true, dot, fingerprint: fingerprint?.toString(), outrankedAt, isOwn },
       };
       return found.stored === undefined ? reply : found.stored.then(() => reply);
     },

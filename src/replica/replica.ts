@@ -10,18 +10,17 @@ import {
   type HybridClock,
   type OwnReplica,
   sameClock,
-  sameDot,
   withOneEpoch,
   withoutDurableEpochs,
 } from '../core/causality/clocks.ts';
 import { isStoredAsCopied } from '../core/causality/copied-record.ts';
 import { makeRoom } from '../core/causality/read-first.ts';
-import { isReclaimed, type VersionedRecord } from '../core/causality/record.ts';
+import type { VersionedRecord } from '../core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../core/causality/record-codec.ts';
 import { growsLiveData } from '../core/causality/record-growth.ts';
 import { assertRecordLaws } from '../core/causality/record-laws.ts';
-import { findAttempt, type RequestMemory, receiveRecord } from '../core/causality/request-memory.ts';
-import { decideRestamp, isOutranked } from '../core/causality/restamped-write.ts';
+import { receiveRecord } from '../core/causality/request-memory.ts';
+import { decideRestamp, isOutranked, timestampBefore } from '../core/causality/restamped-write.ts';
 import { decide } from '../core/causality/write-decision.ts';
 import type { ClientIntent, UpdateRules, WriteDecision } from '../core/causality/write-intent.ts';
 import type { PartitionId } from '../core/identity.ts';
@@ -42,6 +41,7 @@ import type {
 } from './core/write-outcome.ts';
 import { HeldWrites } from './held-writes.ts';
 import type { HiddenTombstones } from './hidden-tombstones.ts';
+import { KnownAttempts, type KnownAttemptsDependencies } from './known-attempts.ts';
 import {
   type CurrentRecord,
   type NewestRecord,
@@ -65,13 +65,12 @@ export interface Identity extends OwnReplica {
   markBufferedDots(): Promise<void>;
 }
 
-export interface ReplicaDependencies {
+export interface ReplicaDependencies extends KnownAttemptsDependencies {
   readonly records: Records;
   readonly changes: RecordChanges;
   readonly cache: RecordCache;
   readonly identity: Identity;
   readonly clock: HybridClock;
-  readonly requests: RequestMemory;
   /** Compacts the record's vector clock. See repair/epoch-closing.ts. */
   readonly closeEpochs: (record: VersionedRecord) => VersionedRecord;
   /** See `ClusterTime`. */
@@ -103,6 +102,7 @@ export interface PlacedKey {
 type KnownRecord = Pick<Extract<CurrentRecord, { kind: 'found' }>, 'record' | 'bytes'>;
 
 export class Replica {
+  readonly attempts: KnownAttempts;
   readonly #deps: ReplicaDependencies;
   readonly #options: ReplicaOptions;
   readonly #pending: PendingRecords;
@@ -114,6 +114,7 @@ export class Replica {
     this.#deps = dependencies;
     this.#options = options;
     this.#pending = new PendingRecords(dependencies.records, dependencies.changes, dependencies.cache);
+    this.attempts = new KnownAttempts(dependencies, this.#pending);
   }
 
   /** Exposed for classes that store other kinds of records. */
@@ -198,7 +199,7 @@ export class Replica {
         return { outcome: { kind: 'corrupt' }, stored: undefined };
       const held = current.kind === 'found' ? current : undefined;
       const known = options.found === undefined ? held : this.#withFound(key, held, options.found, own);
-      const decision = this.#closed(this.#decide(key, known, intent, own, options));
+      const decision = this.#closed(this.#decide(key, { held, known }, intent, own, options));
       // A retry stores the other replicas' records only if this replica lacks the first attempt.
       const isRetry = decision.kind === 'replayed' && options.outranked === undefined;
       const kept = isRetry && held && covers(held.record.clock, decision.dot) ? held : known;
@@ -236,21 +237,11 @@ export class Replica {
       const isWritten = !replayed || kept !== held || options.sync || !this.#isStored(key, held);
       const isHeld = this.#held.mustHold(key.recordKey, held?.record.clock, record.clock, identity);
       const stored = isWritten
-        ? this.store(key, current, record, bytes, isHeld ? fsynced : options)
+        ? this.store(key, current, record, bytes, isHeld ? fsynced : options, options.found)
         : held?.stored;
       if (isHeld && stored !== undefined) this.#held.queued(key.recordKey, record.clock, identity, stored);
-      if (isWritten) {
-        for (const version of record.versions) {
-          if (sameDot(version.dot, dot) && !isReclaimed(version))
-            this.#deps.requests.remember(key.recordKey, version);
-          else this.#deps.requests.rememberTouch(key.recordKey, version);
-        }
-        const update = record.state?.updates.findLast((made) => sameDot(made, dot));
-        if (update !== undefined) this.#deps.requests.rememberUpdate(key.recordKey, update);
-      }
       const written = { kind: 'written', dot, context, record, bytes, replayed, isHeld } as const;
       if (decision.kind === 'replayed' || decision.made === undefined) return { outcome: written, stored };
-      this.#deps.requests.learn(key.recordKey, record, held?.record.clock);
       return { outcome: { ...written, made: decision.made }, stored };
     } catch (error) {
       if (error instanceof EngineError)
@@ -268,7 +259,6 @@ export class Replica {
   ): KnownRecord {
     const { requests: memory, hidden } = this.#deps;
     const { recordKey, bucket } = key;
-    memory.learn(recordKey, found, held?.record.clock);
     const base = held && (hidden?.mergeBase(key, held, found) ?? held.record);
     const record = receiveRecord(base, found, bucket.conflictPolicy, own, { memory, recordKey });
     return record === held?.record ? held : { record, bytes: encodeRecord(record, crc32) };
@@ -286,16 +276,25 @@ export class Replica {
     await this.store(key, current, record, encodeRecord(record, crc32), { sync: false, unread: true });
   }
 
-  /** Queues a record for the disk, unless a bug has made it illegal. `bytes` is its encoding. See `PendingRecords.write`. */
+  /**
+   * Queues a record for the disk, unless a bug has made it illegal. `bytes` is its encoding, and `received` is the record that was
+   * merged into it. The attempts that have left enter the request history in the same batch. See `PendingRecords.write`.
+   */
   store(
     key: RecordPlace,
     current: CurrentRecord | NewestRecord,
     record: VersionedRecord,
     bytes: Uint8Array,
     options: Parameters<PendingRecords['write']>[3],
+    received?: VersionedRecord,
   ): Promise<void> {
     assertRecordLaws(record, 'record' in current ? current.record.clock : emptyClock);
-    return this.#pending.write(key, current, bytes, options);
+    const { requests } = this.#deps;
+    const before = 'record' in current ? current.record : undefined;
+    const entries = requests.entriesFor(key.recordKey, { before, received, after: record });
+    const stored = this.#pending.write(key, current, bytes, options);
+    requests.add(key.recordKey, entries);
+    return stored;
   }
 
   /** Like `queueMerge`, but resolves when the record is stored and reports all errors as rejections. */
@@ -333,8 +332,7 @@ export class Replica {
    * needed because this replica may already have seen some of the writes in the record. Throws MalformedError.
    */
   queueNew(key: PlacedKey, received: Uint8Array, sync = false): Promise<void> | undefined {
-    const { identity, requests } = this.#deps;
-    const known = { replica: identity.replica, ignoresRequests: requests.isFull };
+    const known = { replica: this.#deps.identity.replica, ignoresRequests: true };
     return isStoredAsCopied(received, crc32, known) ? this.#pending.writeNew(key, received, sync) : undefined;
   }
 
@@ -366,8 +364,6 @@ export class Replica {
       return { outcome: { kind: 'corrupt' }, stored: undefined };
     const held = current.kind === 'found' ? current : undefined;
     const { requests, identity } = this.#deps;
-    // Bulk copies must not evict the IDs of recent client requests.
-    if (!options.isNew || !requests.isFull) requests.learn(key.recordKey, incoming, held?.record.clock);
     const base = held && (this.#deps.hidden?.mergeBase(key, held, incoming, options.isWrite) ?? held.record);
     const ofKey = { memory: requests, recordKey: key.recordKey };
     const merged =
@@ -381,8 +377,8 @@ export class Replica {
     const next = isIncoming ? bytes : changed ? encodeRecord(merged, crc32) : (held?.bytes ?? bytes);
     // Rewrite an unchanged record if the caller wants an fsync, because the earlier write may have been buffered.
     const stored =
-      changed || options.sync || !this.#isStored(key, held)
-        ? this.store(key, current, merged, next, options)
+      changed || options.sync || !this.#isStored(key, held) || this.#hasNewAttempts(key, merged, incoming)
+        ? this.store(key, current, merged, next, options, incoming)
         : held?.stored;
     // Equal clocks mean that both sides have seen the same writes.
     const hasReplaced =
@@ -402,51 +398,56 @@ export class Replica {
     return held?.stored !== undefined || !this.isCorrupt(key);
   }
 
-  /** Looks up a request's dot by request ID, in the record and among recent requests. Throws EngineError. */
-  findWrite(key: PlacedKey, requestId: Uint8Array): KnownWrite {
-    const onDisk = this.#findIn(key, requestId, this.#pending.stored(key.partition, key.recordKey));
-    // Check pending writes too, because the client may have timed out waiting for a slow disk.
-    const stored = onDisk.kind === 'unseen' ? this.#pending.storing(key.recordKey) : undefined;
-    if (stored === undefined) return onDisk;
-    const found = this.#findIn(key, requestId, this.#pending.current(key.partition, key.recordKey));
-    return found.kind === 'found' ? { ...found, stored } : found;
+  /** A replica that acknowledges a write must remember it, even if the write was replaced before it arrived. */
+  #hasNewAttempts({ recordKey }: PlacedKey, held: VersionedRecord, received: VersionedRecord): boolean {
+    return this.#deps.requests.entriesFor(recordKey, { before: held, received, after: held }).length > 0;
   }
 
-  #findIn(key: PlacedKey, requestId: Uint8Array, current: CurrentRecord): KnownWrite {
-    if (current.kind === 'corrupt') return current;
-    const requests = { memory: this.#deps.requests, recordKey: key.recordKey };
-    const attempt = current.kind === 'found' ? findAttempt(current.record, requestId, requests) : undefined;
-    return attempt === undefined
-      ? { kind: 'unseen' }
-      : { kind: 'found', dot: attempt.dot, fingerprint: attempt.fingerprint };
+  /** See `KnownAttempts.mayBeRetry`. */
+  mayBeRetry(key: RecordPlace, requestId: Uint8Array, found: VersionedRecord | undefined): boolean {
+    return this.attempts.mayBeRetry(key, requestId, found);
+  }
+
+  /** Looks up a request's dot by request ID, in the record and in the request history. Throws EngineError. */
+  findWrite(key: PlacedKey, requestId: Uint8Array): KnownWrite {
+    return this.attempts.find(key, requestId);
   }
 
   #decide(
     key: PlacedKey,
-    held: KnownRecord | undefined,
+    { held, known }: { readonly held: KnownRecord | undefined; readonly known: KnownRecord | undefined },
     intent: ClientIntent,
     own: OwnReplica,
-    { peers, needsMajority = false, attempt, from, outranked }: Parameters<Replica['coordinate']>[2],
+    options: Parameters<Replica['coordinate']>[2],
   ): WriteDecision {
-    const local = from ?? held?.record;
-    const isSettled = held !== undefined && this.#deps.hidden?.isSettled(key, held) === true;
+    const { peers, needsMajority = false, attempt, isAttemptOutranked, from, outranked } = options;
+    const { requests, clock } = this.#deps;
+    const local = from ?? known?.record;
+    const read = known &&
+      options.found && { before: held?.record, received: options.found, after: known.record };
+    const isSettled = known !== undefined && this.#deps.hidden?.isSettled(key, known) === true;
     const rules: UpdateRules = {
       isUpgraded: this.#deps.identity.isUpgraded,
       bucket: key.bucket,
       own: isSettled ? withoutDurableEpochs(own) : own,
       nowMicros: this.#deps.clusterMicros(),
       isTimeInDoubt: this.#deps.isTimeInDoubt(),
-      requests: { memory: this.#deps.requests, recordKey: key.recordKey },
+      requests: { memory: read ? requests.after(key.recordKey, read) : requests, recordKey: key.recordKey },
       peers: peers ?? 'unread',
       needsMajority,
       attempt,
       isSettled,
       membersMax: this.#options.membersMax,
-      tick: (after) => this.#deps.clock.tick(after),
+      tick: (after) => timestampBefore(options.readMs, clock, after),
     };
-    if (outranked !== undefined && intent.kind === 'write')
-      return decideRestamp(local, intent, rules, { first: outranked, fenceMicros: this.#deps.clock.fence });
-    return decide(local, intent, rules);
+    if (intent.kind !== 'write') return decide(local, intent, rules);
+    const fenceMicros = clock.fence;
+    if (outranked !== undefined)
+      return decideRestamp(local, intent, rules, { first: outranked, fenceMicros });
+    const decision = decide(local, intent, rules);
+    if (decision.kind !== 'replayed' || isAttemptOutranked !== true) return decision;
+    const second = decideRestamp(local, intent, rules, { first: decision.dot, fenceMicros });
+    return second.kind === 'replayed' ? decision : second;
   }
 
   #closed(decision: WriteDecision): WriteDecision {

@@ -3,8 +3,7 @@
  * delayed and reordered. Clients retry through other replicas and send stale contexts. Replicas lose the key or roll back to an
  * older state while they keep their epoch lease.
  *
- * Restarts also clear a replica's memory of requests. In runs without restarts, a read must never return a request that was
- * replaced. In some runs, one replica follows the rules of release 0.1.
+ * A replica can also lose its request history. In runs without such losses, a read must never return a request that was replaced.
  *
  * Assumptions, which any replicated store needs: an acknowledged write is on at least two replicas, and at most one replica loses
  * data between two full exchanges.
@@ -29,10 +28,11 @@ import {
   encodeContext,
   encodeRecord,
 } from '../../src/core/causality/record-codec.ts';
-import { RequestMemory } from '../../src/core/causality/request-memory.ts';
+import type { RecordChange, RequestHistory } from '../../src/core/causality/request-history.ts';
 import type { Causality, WriteIntent } from '../../src/core/causality/write-intent.ts';
 import { type ReplicaId, replicaId } from '../../src/core/identity.ts';
 import type { ConflictPolicy } from '../../src/core/layout/bucket.ts';
+import { memoryHistory } from '../support/fakes/memory-history.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { RecordRules } from './record-rules.ts';
 import {
@@ -95,8 +95,8 @@ class State implements SetState {
 
 interface Replica {
   readonly index: number;
-  requests: RequestMemory;
-  /** The writes in `requests`, as a set. */
+  requests: RequestHistory;
+  /** The writes that have left the replica's record, as a set. */
   remembered: number;
   readonly own: OwnReplica;
   readonly clock: HybridClock;
@@ -165,7 +165,6 @@ class RecordRun {
   readonly #readers: Reader[] = [];
   readonly #requests: Request[] = [];
   readonly #broadcasts: Broadcast[] = [];
-  readonly #sights: string[] = [];
   readonly #writeOfDot = new Map<number, number>();
   readonly #acknowledgementsNeeded: number;
   #flying: Message[] = [];
@@ -313,13 +312,11 @@ class RecordRun {
           recorded: this.#coveredBy(clock),
           order: [dot.replica, dot.epoch, dot.counter],
           writtenAt: version?.writtenAt ?? 0,
-          sight: this.#sightOf(clock),
         },
         replica.remembered,
       );
       this.#registerDot(dot, write);
-      if (version !== undefined) replica.requests.remember(recordKey, version);
-      replica.remembered |= 1 << write;
+      this.#remember(replica, { before: local, after: record });
       next = new State(encodeRecord(record, crc32), sets);
     }
     this.#trace?.(
@@ -327,7 +324,7 @@ class RecordRun {
         `${request.past === undefined ? '' : `, having seen ${setText(request.past)}`}` +
         `${request.intent.value === undefined ? ', a deletion' : ''}, holds ${setText(next.held)}`,
     );
-    if (isFallback) this.#restart(replica);
+    if (isFallback) this.#loseHistory(replica);
     else this.#store(replica, next, record);
     const acknowledgements = isFallback ? 0 : 1 << replica.index;
     const broadcast: Broadcast = { write, acknowledgements, isOpen: true };
@@ -379,19 +376,26 @@ class RecordRun {
     const local = state.record;
     const incoming = message.record as VersionedRecord;
     for (const version of incoming.versions) replica.clock.observe(version.writtenAt);
-    replica.requests.learn(recordKey, incoming);
-    for (const { dot } of incoming.versions) replica.remembered |= 1 << this.#writeOf(dot);
     const requests = { memory: replica.requests, recordKey };
     const record = this.#rules.receive(local, incoming, this.#policy, replica.own, requests);
+    const { remembered } = replica;
+    this.#remember(replica, { before: local, received: incoming, after: record });
     if (record === local) return false;
     const bytes = record === incoming ? (message.bytes as Uint8Array) : encodeRecord(record, crc32);
     if (state.bytes !== undefined && equalBytes(bytes, state.bytes)) return false;
-    const sets =
-      state.bytes === undefined ? message : this.#specification.merge(state, message, replica.remembered);
+    const sets = state.bytes === undefined ? message : this.#specification.merge(state, message, remembered);
     const next = bytes === message.bytes && sets === message ? message : new State(bytes, sets);
     this.#store(replica, next, record);
     this.#trace?.(`r${replica.index} receives ${setText(message.held)}, holds ${setText(next.held)}`);
     return true;
+  }
+
+  #remember(replica: Replica, change: RecordChange): void {
+    const { before, received, after } = change;
+    replica.requests.add(recordKey, replica.requests.entriesFor(recordKey, change));
+    for (const { dot } of [...(before?.versions ?? []), ...(received?.versions ?? [])])
+      if (!after.versions.some((kept) => sameDot(kept.dot, dot)))
+        replica.remembered |= 1 << this.#writeOf(dot);
   }
 
   #store(replica: Replica, next: State, record: VersionedRecord): void {
@@ -442,23 +446,23 @@ class RecordRun {
     reader.past = state.seen;
   }
 
-  #restart(replica: Replica): void {
-    replica.requests = newMemory();
+  #loseHistory(replica: Replica): void {
+    replica.requests = memoryHistory();
     replica.remembered = 0;
   }
 
   #forget(): void {
     if (!this.#replicasForget) return;
     if (this.#random.percent(30)) {
-      const restarted = this.#random.pick(this.#replicas);
-      this.#restart(restarted);
-      this.#trace?.(`r${restarted.index} restarts`);
+      const amnesiac = this.#random.pick(this.#replicas);
+      this.#loseHistory(amnesiac);
+      this.#trace?.(`r${amnesiac.index} loses its history`);
       return;
     }
     const replica = this.#forgetter ?? this.#random.pick(this.#replicas);
     if (replica.state.bytes === undefined) return;
     this.#forgetter = replica;
-    this.#restart(replica);
+    this.#loseHistory(replica);
     if (this.#random.percent(60)) {
       replica.state = empty;
       this.#trace?.(`r${replica.index} forgets the key`);
@@ -577,13 +581,6 @@ class RecordRun {
     return write;
   }
 
-  /** Returns a number that identifies what a writer had seen. */
-  #sightOf(clock: VectorClock): number {
-    const text = clock.map(dotText).join(' ');
-    const known = this.#sights.indexOf(text);
-    return known >= 0 ? known : this.#sights.push(text) - 1;
-  }
-
   #dotKey(dot: Dot): number {
     return (replicaIds.indexOf(dot.replica) * 1024 + dot.epoch) * 1024 + dot.counter;
   }
@@ -600,7 +597,7 @@ class RecordRun {
     const skewMicros = random.percent(50) ? 0 : random.below(15_000_000);
     const replica: Replica = {
       index,
-      requests: newMemory(),
+      requests: memoryHistory(),
       remembered: 0,
       own: {
         replica: replicaIds[index] as ReplicaId,
@@ -618,11 +615,6 @@ class RecordRun {
     };
     return replica;
   }
-}
-
-function newMemory(): RequestMemory {
-  const nameOf = (bytes: Uint8Array): string => String.fromCharCode(bytes[0] as number);
-  return new RequestMemory({ monotonicMs: () => 0, crc32, nameOf }, { entriesMax: 100, windowMs: 1 });
 }
 
 function popCount(set: number): number {

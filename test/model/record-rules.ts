@@ -1,7 +1,6 @@
 /** The record rules under test, and planted bugs that each break one rule. The model must find every bug here. */
 
 import {
-  clockHash,
   compareDots,
   covers,
   type Dot,
@@ -50,8 +49,6 @@ export const realRules: RecordRules = {
   shown: distinctVersions,
 };
 
-const noRequest = new Uint8Array(16);
-
 /** Each bug is `realRules` with one rule broken. The keys are the values of `--bug`. */
 export const plantedBugs: Readonly<Record<string, RecordRules>> = {
   /** Each replica keeps one actor forever. After data loss, its counter restarts or continues from a peer's value. */
@@ -95,32 +92,6 @@ export const plantedBugs: Readonly<Record<string, RecordRules>> = {
     ...realRules,
     decide: (local, intent, rules) => decideWrite(local, intent, { ...rules, requests: undefined }),
     receive: (local, incoming, policy, own) => receiveRecord(local, incoming, policy, own),
-  },
-
-  /**
-   * Treats a missing duplicate as replaced, although a release 0.1 node may have dropped it in favor of the smaller one. This can
-   * delete the last copy.
-   */
-  'collapsed-twin-taken-for-replaced': {
-    ...realRules,
-    receive: (local, incoming, policy, own, requests) => {
-      const record = receiveRecord(local, incoming, policy, own, requests);
-      if (local === undefined || record.versions.length < 2) return record;
-      const lacksDuplicate = (side: VersionedRecord, version: Version): boolean =>
-        requests?.memory
-          .attemptsAt(requests.recordKey, version.requestId ?? noRequest)
-          .some(
-            ({ dot, clockHash: hash }) =>
-              !sameDot(dot, version.dot) &&
-              hash === clockHash(version.clock) &&
-              covers(side.clock, dot) &&
-              !side.versions.some((held) => sameDot(held.dot, dot)),
-          ) === true;
-      const versions = record.versions.filter(
-        (version) => !lacksDuplicate(local, version) && !lacksDuplicate(incoming, version),
-      );
-      return { clock: record.clock, versions: versions.length > 0 ? versions : record.versions.slice(-1) };
-    },
   },
 
   /** Collapses retries regardless of what they had seen. Two retried blind writes can then drop each other's last copy. */

@@ -26,8 +26,6 @@ export interface SpecifiedWrite {
   readonly named: number;
   /** The part of `past` that the version records. It excludes the context's single dots. */
   readonly recorded: number;
-  /** Identifies what the writer had seen. Writes with the same `request` and `sight` are duplicates. */
-  readonly sight: number;
   /** The total order of the key's writes. Under last-write-wins, the timestamp takes precedence. */
   readonly order: readonly [replica: number, epoch: number, counter: number];
   readonly writtenAt: number;
@@ -43,7 +41,7 @@ export class RecordSpecification {
     this.#policy = policy;
   }
 
-  /** `remembered` has the writes that the replica has seen since its process started. */
+  /** `remembered` has the writes in the replica's request history. */
   write(local: SetState, write: SpecifiedWrite, remembered: number): SetState {
     let superseded = write.past;
     for (const held of members(local.held)) {
@@ -68,36 +66,23 @@ export class RecordSpecification {
   #withoutReplaced(held: number, a: SetState, b: SetState, remembered: number): number {
     if ((held & (held - 1)) === 0) return held;
     let kept = held;
-    for (const version of members(held)) {
-      for (const duplicate of members(this.#duplicatesOf(version, a.held | b.held | remembered))) {
-        const isSeen = members(held).some((other) => {
-          const { request, recorded } = this.writes[other] as SpecifiedWrite;
-          return request !== (this.writes[version] as SpecifiedWrite).request && recorded & (1 << duplicate);
-        });
-        if (isSeen || this.#hasReplaced(a, duplicate) || this.#hasReplaced(b, duplicate))
-          kept &= ~(1 << version);
-      }
+    const byTime = (x: number, y: number): number =>
+      compareByTime(this.writes[x] as SpecifiedWrite, this.writes[y] as SpecifiedWrite);
+    for (const version of members(held).toSorted(byTime)) {
+      const attempts = this.#wholeRequests(1 << version);
+      let superseded = 0;
+      for (const other of members(kept & ~attempts))
+        superseded |= (this.writes[other] as SpecifiedWrite).recorded;
+      for (const side of [a, b]) if (side.held & kept && !(side.held & attempts)) superseded |= side.seen;
+      if (superseded & this.#duplicatesOf(version, a.held | b.held | remembered)) kept &= ~(1 << version);
     }
-    return kept === 0 ? this.#extreme(held, compareByOrder) : kept;
+    return kept;
   }
 
-  /** Returns true if the state has seen the write but holds neither the write nor a smaller duplicate. */
-  #hasReplaced({ seen, held }: SetState, write: number): boolean {
-    if (!(seen & (1 << write)) || held & (1 << write)) return false;
-    const order = this.writes[write] as SpecifiedWrite;
-    return !members(this.#duplicatesOf(write, held)).some(
-      (duplicate) => compareByOrder(this.writes[duplicate] as SpecifiedWrite, order) < 0,
-    );
-  }
-
-  /** Returns the other attempts of the same request that had seen the same writes. */
+  /** Returns the other attempts of the same request, except those that this one has superseded. */
   #duplicatesOf(write: number, among: number): number {
-    const { request, sight } = this.writes[write] as SpecifiedWrite;
-    let duplicates = 0;
-    for (const other of members(among & (this.#retriesOf[request] ?? 0) & ~(1 << write))) {
-      if ((this.writes[other] as SpecifiedWrite).sight === sight) duplicates |= 1 << other;
-    }
-    return duplicates;
+    const { request, recorded } = this.writes[write] as SpecifiedWrite;
+    return among & (this.#retriesOf[request] ?? 0) & ~(1 << write) & ~recorded;
   }
 
   /** Returns the writes in `shown` that were replaced, meaning that a different request had seen the write or a duplicate. */

@@ -1,13 +1,10 @@
-/** Checks `FlatMap`, and the request memory and record cache that are built on it, against references that use a `Map`. */
+/** Checks `FlatMap`, and the record cache that is built on it, against references that use a `Map`. */
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { clockHash } from '../../src/core/causality/clocks.ts';
-import { type RememberedAttempt, RequestMemory } from '../../src/core/causality/request-memory.ts';
 import { hashOfWords, noEntry } from '../../src/core/flat-index.ts';
 import { FlatMap } from '../../src/core/flat-map.ts';
-import { partitionId, replicaId } from '../../src/core/identity.ts';
-import { crc32 } from '../../src/env/crc32.ts';
+import { partitionId } from '../../src/core/identity.ts';
 import { bytesOfName, nameOf } from '../../src/env/key-name.ts';
 import type { PendingChange } from '../../src/replica/record-cache.ts';
 import { recordCacheOf } from '../support/services/record-cache.ts';
@@ -82,52 +79,6 @@ test('a flat map behaves like a Map, including its order, even if keys collide',
       expect(flat.bytes).toBeLessThanOrEqual(512 + 640 + 128);
     }),
     { numRuns: 60 },
-  );
-});
-
-test('the request memory remembers the same attempts as a Map', () => {
-  const step = fc.record({
-    request: fc.nat(3),
-    key: fc.constantFrom(...keys.slice(38, 44)),
-    counter: fc.integer({ min: 1, max: 20 }),
-    passedMs: fc.constantFrom(0, 0, 0, 0, 0, 0, 0.5, 30, 100),
-  });
-  fc.assert(
-    fc.property(fc.array(step, { maxLength: 200, size: 'max' }), fc.nat(20), (steps, entriesMax) => {
-      let nowMs = 0;
-      const memory = new RequestMemory(
-        { monotonicMs: () => nowMs, crc32, nameOf },
-        { entriesMax, windowMs: 100 },
-      );
-      const reference = new Map<string, { readonly atMs: number; readonly attempts: RememberedAttempt[] }>();
-      for (const [writtenAt, { request, key, counter, passedMs }] of steps.entries()) {
-        nowMs += passedMs;
-        const requestId = new Uint8Array(16).fill(request);
-        const name = `${request} ${nameOf(key)}`;
-        const known = reference.get(name);
-        const attempts = known === undefined || nowMs - known.atMs > 100 ? [] : known.attempts;
-        expect(memory.attemptsAt(key, requestId)).toEqual(attempts);
-
-        const dot = { replica: replicaId(Number.MAX_SAFE_INTEGER), epoch: 2 ** 32 - 1, counter };
-        const value = filled(counter, writtenAt);
-        memory.remember(key, { requestId, dot, clock: [dot], value, writtenAt });
-        if (attempts.length === 0) {
-          reference.delete(name);
-          reference.set(name, { atMs: nowMs, attempts });
-          for (const [oldest, { atMs }] of reference)
-            if (reference.size > entriesMax || nowMs - atMs > 100) reference.delete(oldest);
-        }
-        if (attempts.length < 16 && !attempts.some((attempt) => attempt.dot.counter === counter))
-          attempts.push({
-            dot,
-            clockHash: clockHash([dot]),
-            fingerprint: memory.fingerprint(value),
-            writtenAt,
-          });
-        expect(memory.size).toBe(reference.size);
-      }
-    }),
-    { numRuns: 100 },
   );
 });
 

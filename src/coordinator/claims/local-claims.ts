@@ -59,7 +59,7 @@ export class LocalClaims {
       const requestId = isOwn ? id : copyBytes(id);
       const known = records.findWrite(recordKey, requestId);
       if (known.kind === 'found') return 'found';
-      isForgetful ||= known.kind === 'corrupt';
+      isForgetful ||= known.kind === 'corrupt' || known.hasGap;
       const isStored = isOwn ? undefined : () => this.#isStored(recordKey, requestId);
       const tag = crc32(requestId) * 2 ** 21 + keyHash;
       worst = worstOf(worst, table.claim({ number: call.firstNumber + at, tag, isOwn, isStored }));

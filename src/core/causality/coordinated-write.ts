@@ -50,6 +50,7 @@ export function decideWrite(
   const lastWriteWins = rules.bucket.conflictPolicy === 'last-write-wins';
   const held = local?.versions ?? [];
   const replayed = local && requestId && replay(local, requestId, intent, rules);
+  if (lastWriteWins && mustAskForAttempt(intent, rules)) return { kind: 'rejected', why: 'must-read' };
   if (replayed !== undefined) return replayed;
   const known = local?.clock ?? emptyClock;
   const reported = seenBy(causality, local, rules);
@@ -111,6 +112,24 @@ export function decideWrite(
     context: contextAfterWrite(reported, dot, writtenAt),
     isRemoval: value === undefined && state !== undefined,
   };
+}
+
+/**
+ * Returns true if the write isn't marked as a retry, but another attempt at it may have been applied. Only a start deadline keeps a
+ * first attempt ahead of its retries.
+ */
+export function mayBeUnmarkedRetry({ requestId, isRetry, startByMicros }: WriteIntent): boolean {
+  return requestId !== undefined && isRetry !== true && startByMicros === undefined;
+}
+
+/**
+ * Under last-write-wins, a possible retry asks the other replicas even if this one has its first attempt, because they may have outranked
+ * that attempt. A write that declares itself a first attempt keeps its single round trip, unless this replica has skipped writes.
+ */
+function mustAskForAttempt(intent: WriteIntent, { peers, needsMajority, requests }: WriteRules): boolean {
+  if (peers !== 'unread' || needsMajority !== true || intent.keepsLater === true) return false;
+  if (!mayBeUnmarkedRetry(intent)) return intent.isRetry === true;
+  return intent.isRetry === undefined || requests?.memory.hasSkipped(requests.recordKey) === true;
 }
 
 /** Returns the decision for a request ID that has been used before. */

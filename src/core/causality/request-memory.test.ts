@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { memoryHistory } from '../../../test/support/fakes/memory-history.ts';
 import { replicaId } from '../identity.ts';
 import { allWrites, coordinatingActor, type Dot, emptyClock } from './clocks.ts';
 import { decideWrite } from './coordinated-write.ts';
@@ -10,10 +11,10 @@ import {
   type Version,
   type VersionedRecord,
 } from './record.ts';
-import { type KeyRequests, RequestMemory, receiveRecord, withoutReplaced } from './request-memory.ts';
+import { type KeyRequests, receiveRecord, withoutReplaced } from './request-memory.ts';
 import type { Causality, WriteDecision } from './write-intent.ts';
 
-describe('request memory', () => {
+describe('duplicates', () => {
   const recordKey = Uint8Array.of(1);
 
   /** `a1`: the first write of replica 1 ("a") in epoch 1. */
@@ -44,43 +45,13 @@ describe('request memory', () => {
       .join(' ');
   }
 
-  function memoryOf(monotonicMs = (): number => 0, entriesMax = 100): RequestMemory {
-    const nameOf = (bytes: Uint8Array): string => String.fromCharCode(...bytes);
-    const crc32 = (bytes: Uint8Array): number => bytes[0] ?? 0;
-    return new RequestMemory({ monotonicMs, crc32, nameOf }, { entriesMax, windowMs: 100 });
-  }
-
-  test('keeps more than its minimum of requests while they fit in its memory, and shrinks again', () => {
-    const memory = memoryOf(undefined, 10);
-    const requestIdOf = (number: number): Uint8Array =>
-      new Uint8Array(Uint32Array.of(number, 0, 0, 0).buffer);
-    const remember = (from: number, to: number): void => {
-      for (let counter = from; counter < to; counter++) {
-        const dot = { replica: 1, epoch: 1, counter } as Version['dot'];
-        memory.remember(recordKey, {
-          requestId: requestIdOf(counter),
-          dot,
-          clock: [],
-          value: undefined,
-          writtenAt: 1,
-        });
-      }
-    };
-    memory.bytesMax = 2 ** 20;
-    remember(0, 5_000);
-    expect(memory.attemptsAt(recordKey, requestIdOf(0))).toHaveLength(1);
-    remember(5_000, 20_000);
-    expect(memory.size).toBeGreaterThan(5_000);
-    expect(memory.bytes).toBeLessThanOrEqual(memory.bytesMax);
-    memory.bytesMax = 0;
-    remember(20_000, 21_000);
-    expect(memory.size).toBe(10);
-  });
-
-  /** Returns a request memory that contains these versions. */
+  /** Returns a request history that contains these versions. */
   function remembering(...versions: Version[]): KeyRequests {
-    const memory = memoryOf();
-    memory.learn(recordKey, { clock: [], versions });
+    const memory = memoryHistory();
+    memory.add(
+      recordKey,
+      memory.entriesFor(recordKey, { before: record('', ...versions), after: record('') }),
+    );
     return { memory, recordKey };
   }
 
@@ -116,14 +87,18 @@ describe('request memory', () => {
         },
       );
       if (decision.kind !== 'write') throw new Error(`expected a version, but got ${decision.kind}`);
-      this.requests.memory.learn(recordKey, decision.record);
-      this.record = decision.record;
+      this.#store(decision.record);
       return decision;
     }
 
     receive(incoming: VersionedRecord): void {
-      this.requests.memory.learn(recordKey, incoming);
-      this.record = receiveRecord(this.record, incoming, 'siblings', this.#own, this.requests);
+      this.#store(receiveRecord(this.record, incoming, 'siblings', this.#own, this.requests), incoming);
+    }
+
+    #store(after: VersionedRecord, received?: VersionedRecord): void {
+      const { memory } = this.requests;
+      memory.add(recordKey, memory.entriesFor(recordKey, { before: this.record, received, after }));
+      this.record = after;
     }
   }
 
@@ -168,7 +143,7 @@ describe('request memory', () => {
     a.receive(record('b1', mistaken));
     const other = version('c1', '', 1);
     const next = record('a1 c1', version('a1', 'c1', 3));
-    a.requests.memory.learn(recordKey, record('c1', other));
+    a.receive(record('c1', other));
     a.receive(next);
     expect(names(a.record as VersionedRecord)).toBe('a1 b1');
     const both = new Replica('d');
@@ -176,15 +151,6 @@ describe('request memory', () => {
     both.receive(record('c1', other));
     both.put(3, context(record('c1', other)));
     expect(names(both.record as VersionedRecord)).toBe('b1 d1');
-  });
-
-  test('remembers an attempt even if an earlier one has expired', () => {
-    let nowMs = 0;
-    const memory = memoryOf(() => nowMs);
-    memory.remember(recordKey, version('a1', '', 1));
-    nowMs = 101;
-    memory.remember(recordKey, version('b1', '', 1));
-    expect(memory.attemptsAt(recordKey, requestOf(1)).map((attempt) => attempt.dot)).toEqual([dot('b1')]);
   });
 
   // Columns: name, the two records, the remembered attempts, and the surviving versions.
@@ -212,14 +178,28 @@ describe('request memory', () => {
       'c1',
     ],
     [
-      'attempts with different clocks are not duplicates',
+      'attempts with different clocks are duplicates too',
       record('a1', version('a1', '', 1)),
       record('b1 c1 d1', version('c1', 'b1 d1', 2)),
       [version('b1', 'd1', 1)],
+      'c1',
+    ],
+    [
+      'a retry has itself superseded its first attempt',
+      record('a1 b1', version('a1', 'b1', 1)),
+      record('b1 c1', version('c1', 'b1', 2)),
+      [version('b1', '', 1)],
       'a1 c1',
     ],
     [
-      'a release 0.1 node has kept only the smaller duplicate',
+      'attempts at two requests have superseded each other, and the older version goes',
+      record('a2', version('a2', 'a1', 2)),
+      record('b2', { ...version('b2', 'b1', 1), writtenAt: 2 }),
+      [version('a1', '', 1), version('b1', '', 2)],
+      'b2',
+    ],
+    [
+      'one side has kept only one of the duplicates',
       record('a1 b1', version('a1', '', 1)),
       record('c1', version('c1', '', 2)),
       [version('b1', '', 1)],
@@ -259,31 +239,20 @@ describe('request memory', () => {
     expect(memory.attemptSeen(Uint8Array.of(2), requestOf(1), record('a1'))).toBeUndefined();
   });
 
-  test('evicts requests by age and by count', () => {
-    let nowMs = 0;
-    const memory = memoryOf(() => nowMs, 2);
-    const isKnown = (request: number): boolean => memory.attemptsAt(recordKey, requestOf(request)).length > 0;
-    memory.remember(recordKey, version('a1', '', 1));
-    nowMs = 50;
-    memory.remember(recordKey, version('a2', '', 2));
-    memory.remember(recordKey, version('a3', '', 3));
-    expect([memory.size, isKnown(1), isKnown(2), isKnown(3)]).toEqual([2, false, true, true]);
-    nowMs = 151;
-    expect(isKnown(2)).toBe(false);
-  });
-
-  test('takes less than 150 bytes per request, however many requests it has evicted', () => {
-    const memory = memoryOf(() => 0, 10_000);
-    const attempt = version('a1', '', 1);
-    for (let i = 0; i < 30_000; i++) memory.remember(new Uint8Array(Int32Array.of(i, 0, 0).buffer), attempt);
-    expect(memory.size).toBe(10_000);
-    expect(memory.bytes).toBeLessThan(150 * 10_000);
-  });
-
   test('limits the attempts stored for one request ID', () => {
-    const { memory } = remembering();
-    for (let i = 1; i <= 1_000; i++) memory.remember(recordKey, version(`a${i}`, '', 1));
-    expect(memory.attemptsAt(recordKey, requestOf(1)).length).toBe(16);
+    const a = new Replica('a');
+    a.receive(record('b999 c1', version('c1', 'b999', 2)));
+    for (let i = 1; i <= 100; i++) a.receive(record(`b${i}`, version(`b${i}`, '', 1)));
+    expect(a.requests.memory.attemptsAt(recordKey, requestOf(1)).length).toBe(16);
+  });
+
+  test('notes a skipped write, but not one that the replica has received', () => {
+    const a = new Replica('a');
+    a.receive(record('b1', version('b1', '', 1)));
+    a.receive(record('b2', version('b2', 'b1', 2)));
+    expect(a.requests.memory.hasSkipped(recordKey)).toBe(false);
+    a.receive(record('b4', version('b4', 'b3', 4)));
+    expect(a.requests.memory.hasSkipped(recordKey)).toBe(true);
   });
 
   test('keeps an attempt whose duplicate is in a compacted record', () => {

@@ -82,6 +82,7 @@ export interface WriteChoices {
   readonly from: 'condition' | 'context' | 'reject' | undefined;
   readonly mark: RequestFingerprint | undefined;
   readonly isRetry: boolean;
+  readonly mayBeLate: boolean;
 }
 
 interface ConditionalWrite {
@@ -112,6 +113,7 @@ export function writeChoices(
     from,
     mark,
     isRetry: isRetry || options?.retry === true,
+    mayBeLate: options?.startByMicros === undefined,
   });
   const context =
     causality?.$case === 'context' ? tokens.decode(causality.value, recordKey, 'context') : undefined;

@@ -20,7 +20,7 @@ const unseen: RecalledRequest = { kind: 'unseen' };
 
 /**
  * Searches the request histories for a request that isn't listed in `state`. `others` holds any lookup
- * results that the acceptors have returned for this request.
+ * results that the acceptors have returned for this request. Without `checksGaps`, an unmarked write only looks for a local entry.
  */
 export function recall(
   { round, options }: Leadership,
@@ -28,6 +28,7 @@ export function recall(
   { mark, condition, isRetry }: KeyRequest,
   own: OwnHistory,
   others: readonly ShownHistory[] = [],
+  checksGaps: boolean = others.length > 0,
 ): RecalledRequest {
   if (mark === undefined || state.forgotten === 0) return unseen;
   // A revision condition can't apply twice, so the lookup only serves to report the outcome of a write that has been evicted.
@@ -36,10 +37,13 @@ export function recall(
     (!isRetry || state.forgotten <= condition.revision || holds(condition, state))
   )
     return unseen;
-  // A gap in the history must not cause a first attempt to fail. The local history is still checked, because
-  // a retry may have overtaken the first attempt.
-  if (!isRetry && !own.has(mark.id)) return unseen;
-  return recallRequest(state, mark, [own.show(mark.id), ...others], { round, ...options });
+  if (!isRetry && !checksGaps && !own.has(mark.id)) return unseen;
+  const shown = [own.show(mark.id), ...others];
+  const recalled = recallRequest(state, mark, shown, { round, ...options });
+  if (isRetry || isConclusive(recalled) || shown.some(({ history }) => history?.found !== undefined))
+    return recalled;
+  // An unmarked write is nearly always a first attempt. A recent gap makes it ask the other acceptors, but doesn't stop it.
+  return recalled.kind === 'unknown' ? { kind: 'unseen-recently' } : unseen;
 }
 
 /** Queries the acceptors if neither the local history nor `fetched` can resolve a retry. Returns `undefined` if the term has ended. */
@@ -58,7 +62,7 @@ export function* fetchHistories(
   for (let queries = 0; mark !== undefined && queries < queriesMax; queries++) {
     const state = key.latest as LinearizableRecord;
     if (findRequest(state.requests, mark).kind !== 'unseen') break;
-    if (isConclusive(recall(lead, state, request, own, others))) break;
+    if (isConclusive(recall(lead, state, request, own, others, true))) break;
     const local = own.show(mark.id);
     const isEnough = (shown: readonly ShownHistory[]): boolean =>
       isConclusive(recallRequest(state, mark, [local, ...shown], rules));

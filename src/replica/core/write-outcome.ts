@@ -17,6 +17,10 @@ export interface PeerRecords {
   /** The merge of their records, if it differs from the local one. */
   readonly found?: VersionedRecord | undefined;
   readonly attempt?: FoundAttempt | undefined;
+  /** True if `attempt` has lost to a write that may have finished before it began. See `rankOfAttempt`. */
+  readonly isAttemptOutranked?: boolean | undefined;
+  /** How long the read took, if the write's timestamp must precede it. See `timestampBefore`. */
+  readonly readMs?: number | undefined;
 }
 
 export interface CoordinateOptions extends PeerRecords {
@@ -117,7 +121,8 @@ export type MergedRecord =
 export type KnownWrite =
   /** If the write is still pending, `stored` resolves when it is on disk. */
   | (FoundAttempt & { readonly kind: 'found'; readonly stored?: Promise<void> | undefined })
-  | { readonly kind: 'unseen' }
+  /** With `hasGap`, the replica's history may lack an attempt of the last ten minutes. */
+  | { readonly kind: 'unseen'; readonly hasGap: boolean }
   /** The record is corrupt, so it is unknown whether the write was applied. */
   | { readonly kind: 'corrupt' };
 

@@ -57,6 +57,7 @@ export class GroupCommit implements DiskLoad {
   readonly #onQueued: ((bytes: number) => void) | undefined;
   readonly #options: GroupCommitOptions;
   readonly #failureListeners: ((error: EngineError) => void)[] = [];
+  #onBatchEnd: ((written: Promise<void>) => readonly EngineOperation[]) | undefined;
   /** Only the last batch accepts new operations. */
   #queue: Batch[] = [];
   #queuedBytes = 0;
@@ -127,6 +128,11 @@ export class GroupCommit implements DiskLoad {
     else listener(this.#failure);
   }
 
+  /** Sets the function that supplies each batch's last operations. They are atomic with the batch's other operations. */
+  onBatchEnd(supply: (written: Promise<void>) => readonly EngineOperation[]): void {
+    this.#onBatchEnd = supply;
+  }
+
   /**
    * Queues an operation. With `sync`, it resolves after the fsync. Without `sync`, it resolves once the operation would survive a
    * process crash. After an EngineError, the outcome is unknown and all later writes fail with the same error. Operations in the
@@ -135,21 +141,29 @@ export class GroupCommit implements DiskLoad {
   write(operation: EngineOperation, { sync }: { readonly sync: boolean }): Promise<void> {
     const rejected = this.#failure ?? this.#ended;
     if (rejected !== undefined) return Promise.reject(rejected);
-    const valueBytes = operation.kind === 'put' ? operation.value.length : 0;
-    const bytes = operation.key.length + valueBytes;
     const batch = this.#openBatch();
-    batch.operations.push(operation);
-    batch.bytes += bytes;
     if (sync) batch.sync = true;
-    this.#queuedBytes += bytes;
-    this.#queuedOperations++;
     if (!this.#busy) {
       this.#busy = true;
       // Wait for the end of the tick, so that all of its writes share the batch.
       this.#env.timers.endOfTick(() => void this.#writeBatches());
     }
-    this.#onQueued?.(bytes);
+    this.#append(batch, operation);
     return batch.done.promise;
+  }
+
+  #append(batch: Batch, operation: EngineOperation): void {
+    const bytes = operation.key.length + (operation.kind === 'put' ? operation.value.length : 0);
+    batch.operations.push(operation);
+    batch.bytes += bytes;
+    this.#queuedBytes += bytes;
+    this.#queuedOperations++;
+    this.#onQueued?.(bytes);
+  }
+
+  #endBatch(batch: Batch): void {
+    if (this.#onBatchEnd === undefined) return;
+    for (const operation of this.#onBatchEnd(batch.done.promise)) this.#append(batch, operation);
   }
 
   /** Calls `StorageEngine.removeRange` if the engine has it. Doesn't block other writes. */
@@ -176,6 +190,7 @@ export class GroupCommit implements DiskLoad {
       !this.#env.rarePath('group-commit-cut-short')
     )
       return last;
+    if (last !== undefined) this.#endBatch(last);
     const batch = new Batch();
     batch.openedMs = this.#env.clock.monotonicMs();
     this.#queue.push(batch);
@@ -252,6 +267,7 @@ export class GroupCommit implements DiskLoad {
     for (;;) {
       const batch = this.#queue.shift();
       if (batch === undefined) break;
+      if (this.#queue.length === 0) this.#endBatch(batch);
       const { operations, bytes, sync, done } = batch;
       this.#queuedBytes -= bytes;
       this.#queuedOperations -= operations.length;

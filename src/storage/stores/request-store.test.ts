@@ -19,14 +19,13 @@ function add(store: RequestStore, stamp: number, at = place): void {
   store.add(at, { evicted: [{ id: idOf(stamp), body: 0xffff_ffff, stamp }], gap: undefined });
 }
 
-/** A generation of this disk's store has two entries. */
 function newDisk() {
   const engine = openMemoryEngine();
   const commit = new GroupCommit({ engine, env: systemEnv() });
   const running = { ms: 0, now: (): number => running.ms };
   const open = async (): Promise<RequestStore> => {
     await commit.flush();
-    return await openRequestStore({ engine, commit, crc32, running }, 2);
+    return await openRequestStore({ engine, commit, crc32, running });
   };
   const keys = async (): Promise<Uint8Array[]> => {
     const found: Uint8Array[] = [];
@@ -37,22 +36,28 @@ function newDisk() {
   return { engine, running, open, keys };
 }
 
-test('keeps a request until the next generation is both full and older than the retry window', async () => {
+test('keeps a request for at least the retry window, and is empty after two windows without writes', async () => {
   const { running, open, keys } = newDisk();
   const store = await open();
-  for (let stamp = 1; stamp <= 1_500; stamp++) add(store, stamp);
-  for (const stamp of [2_001, 2_002]) {
+  const endGeneration = (): void => {
     running.ms += retryWindowMs + 1;
-    add(store, stamp);
-  }
+    store.trim((error) => expect.unreachable(String(error)));
+  };
+  for (let stamp = 1; stamp <= 1_500; stamp++) add(store, stamp);
+  endGeneration();
+  add(store, 2_001);
+  running.ms += retryWindowMs - 1;
+  store.trim((error) => expect.unreachable(String(error)));
   expect(store.has(place, idOf(1))).toBe(true);
   expect((await open()).lookUp(place, idOf(1), 9_000)).toEqual({
     found: { body: 0xffff_ffff, stamp: 1 },
     gaps: [],
   });
-  add(store, 2_003);
-  expect([1, 2_001, 2_003].map((stamp) => store.has(place, idOf(stamp)))).toEqual([false, true, true]);
-  await expect.poll(keys).toHaveLength(4);
+  endGeneration();
+  expect([1, 2_001].map((stamp) => store.has(place, idOf(stamp)))).toEqual([false, true]);
+  endGeneration();
+  // Only the state is left.
+  await expect.poll(keys).toHaveLength(1);
 });
 
 test('merges surplus gaps, and expires a gap after the retry window', async () => {
@@ -93,6 +98,7 @@ test('lists one key in pages, across generations and including queued entries', 
   const stamps = Array.from({ length: 2_100 }, (_, at) => at + 1);
   for (const stamp of stamps) {
     if (stamp === 1_500) running.ms += retryWindowMs + 1;
+    store.trim((error) => expect.unreachable(String(error)));
     add(store, stamp);
   }
   store.add(place, { evicted: [], gap: gapAt(1) });

@@ -4,7 +4,7 @@
  *
  * The layout must not change. A "key" is the bucket name, 0x00, the partition (4 bytes) and the record key's digest (8 bytes).
  *
- *   0x09                                     -> the current generation, its start time and its number of entries
+ *   0x09                                     -> the current generation, its start time, and 1
  *   0x09, generation (4 bytes), key          -> `after`, `upTo` and the time of each of the key's gaps
  *   0x09, generation (4 bytes), key, ID hash -> the request's body checksum, version number and optional `keptAt`
  *
@@ -51,31 +51,19 @@ const bucketOffset = 5;
 const noId = new Uint8Array(0);
 /** The maximum number of gaps per key. If a key has more, two of them are merged. */
 const gapsMax = 32;
-/**
- * The entry count is saved each time this many entries have been added. A count that is too low after a
- * restart only makes the generation last longer.
- */
-const saveEveryEntries = 1_024;
 const pageEntries = 1_024;
 
-/**
- * Opens the request store. A generation ends once it has `generationEntries` entries and is older than the
- * retry window. Rejects with EngineError.
- */
-export async function openRequestStore(
-  deps: RequestStoreDependencies,
-  generationEntries = 1_000_000,
-): Promise<RequestStore> {
+/** Rejects with EngineError. */
+export async function openRequestStore(deps: RequestStoreDependencies): Promise<RequestStore> {
   // Derive the current generation from the entries, because the saved state may be corrupt.
-  let generation = 0;
+  let generation: number | undefined;
   for await (const [key] of deps.engine.entries({ ...allEntries, reverse: true, limit: 1, keysOnly: true }))
     generation = Buffer.from(key).readUInt32BE(1);
-  return new RequestStore(deps, generation, generationEntries);
+  return new RequestStore(deps, generation);
 }
 
 export class RequestStore {
   readonly #deps: RequestStoreDependencies;
-  readonly #generationEntries: number;
   /** The entries that are queued but haven't been written to the engine yet. */
   readonly #queued = new Map<string, QueuedEntry>();
   // A failed write needs no handling here, because the store then rejects all further operations.
@@ -85,25 +73,35 @@ export class RequestStore {
   readonly #closing = new AbortController();
   #generation: number;
   #startedMs: number;
-  #entries: number;
+  /** The newest generation that has entries. */
+  #written: number;
   #lastWrite: Promise<void> | undefined;
   #cleanup: Promise<void> = Promise.resolve();
-  #onCleanupError: ((error: unknown) => void) | undefined;
 
   /** Use `openRequestStore`. */
-  constructor(deps: RequestStoreDependencies, generation: number, generationEntries: number) {
+  constructor(deps: RequestStoreDependencies, generation: number | undefined) {
     this.#deps = deps;
-    this.#generationEntries = generationEntries;
-    this.#generation = generation;
+    this.#generation = generation ?? 0;
+    this.#written = generation ?? Number.NEGATIVE_INFINITY;
     const saved = this.#read(stateKey);
-    const [, startedMs, entries] = saved !== 'corrupt' && saved?.[0] === generation ? saved : [];
+    const [, startedMs] = saved !== 'corrupt' && saved?.[0] === generation ? (saved ?? []) : [];
     this.#startedMs = startedMs ?? deps.running.now();
-    this.#entries = entries ?? 0;
   }
 
-  /** Sets the listener for a failure to delete an old generation. The next generation's cleanup deletes what is left. */
-  onCleanupError(listener: (error: unknown) => void): void {
-    this.#onCleanupError = listener;
+  /**
+   * Ends the current generation if it is older than the retry window, and deletes the one before it. Call this regularly. After a
+   * failure, the next generation's cleanup deletes what is left.
+   */
+  trim(onError: (error: unknown) => void): void {
+    const nowMs = this.#deps.running.now();
+    if (this.#written < this.#generation - 1) this.#startedMs = nowMs;
+    if (nowMs - this.#startedMs <= retryWindowMs) return;
+    const old = { from: allEntries.from, to: generationKey(this.#generation) };
+    this.#generation++;
+    this.#startedMs = nowMs;
+    this.#cleanup = this.#cleanup
+      .then(() => this.#remove(old, () => true, this.#closing.signal))
+      .catch(onError);
   }
 
   /** Returns true if the history has an entry for the request, even a corrupt one. Throws EngineError. */
@@ -256,19 +254,10 @@ export class RequestStore {
   }
 
   #append(place: Place, id: Uint8Array, numbers: readonly number[]): void {
-    const { running } = this.#deps;
-    if (this.#entries >= this.#generationEntries && running.now() - this.#startedMs > retryWindowMs) {
-      const old = { from: allEntries.from, to: generationKey(this.#generation) };
-      this.#generation++;
-      this.#startedMs = running.now();
-      this.#entries = 0;
-      this.#cleanup = this.#cleanup
-        .then(() => this.#remove(old, () => true, this.#closing.signal))
-        .catch((error) => this.#onCleanupError?.(error));
-    }
     this.#write(entryKey(this.#generation, place, id), numbers);
-    if (this.#entries++ % saveEveryEntries === 0)
-      this.#write(stateKey, [this.#generation, this.#startedMs, this.#entries]);
+    if (this.#written === this.#generation) return;
+    this.#written = this.#generation;
+    this.#write(stateKey, [this.#generation, this.#startedMs, 1]);
   }
 
   #read(key: Buffer): readonly number[] | 'corrupt' | undefined {

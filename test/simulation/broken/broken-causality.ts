@@ -6,6 +6,7 @@ const clocks = 'src/core/causality/clocks.ts';
 const codec = 'src/core/causality/record-codec.ts';
 const record = 'src/core/causality/record.ts';
 const write = 'src/core/causality/coordinated-write.ts';
+const history = 'src/core/causality/request-history.ts';
 const requests = 'src/core/causality/request-memory.ts';
 
 /** Derives the replica ID from the node's name instead of choosing it randomly, so a new disk is mistaken for the old one. */
@@ -191,9 +192,9 @@ export const brokenCausality: readonly BrokenVersion[] = [
         becomes: 'const { value, causality } = intent;\n  const requestId = undefined;',
       },
       {
-        file: requests,
-        was: 'const entry = this.#entries.find(requestId, recordKey);',
-        becomes: 'const entry = noEntry;',
+        file: history,
+        was: 'return this.#log.find(recordKey, requestId);',
+        becomes: 'return none;',
       },
     ],
   },
@@ -204,22 +205,9 @@ export const brokenCausality: readonly BrokenVersion[] = [
     repeats: 'Kindred 0.1.0: one in ten puts that were abandoned and retried on another node',
     patches: [
       {
-        file: requests,
-        was: 'if (entry === noEntry) return none;',
-        becomes: 'if (entry !== noEntry || recordKey.length > 0) return none;',
-      },
-    ],
-  },
-  {
-    name: 'collapsed-twin-taken-for-replaced',
-    caughtBy: 'test/model/record-model.test.ts',
-    bug: 'a record that lacks a duplicate of a retried write is assumed to supersede it, although an older node merely kept the smaller dot',
-    repeats: 'deletion by absence: one release omits data, and another treats it as deleted',
-    patches: [
-      {
-        file: requests,
-        was: 'compareDots(held.dot, duplicate) <= 0 && areDuplicates(held, version)',
-        becomes: 'sameDot(held.dot, duplicate)',
+        file: history,
+        was: 'return this.#log.find(recordKey, requestId);',
+        becomes: 'return none;',
       },
     ],
   },

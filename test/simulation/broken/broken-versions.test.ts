@@ -77,13 +77,13 @@ test('a bug is applied before the simulation is imported, and tracks which of it
     const { applyBrokenVersion } = await import('./test/simulation/broken/register.ts');
     const applied = applyBrokenVersion('retry-counts-twice');
     console.log(applied.notLoaded().join());
-    await import('./src/core/causality/request-memory.ts');
+    await import('./src/core/causality/request-history.ts');
     console.log(applied.notLoaded().join());
     await import('./src/node/node.ts');
     console.log(applied.notLoaded().join());
   `;
   const [first, second, third = ''] = (await output(script)).split('\n');
-  expect(first).toBe('src/core/causality/coordinated-write.ts,src/core/causality/request-memory.ts');
+  expect(first).toBe('src/core/causality/coordinated-write.ts,src/core/causality/request-history.ts');
   expect(second).toBe('src/core/causality/coordinated-write.ts');
   expect(third).toBe('');
 });

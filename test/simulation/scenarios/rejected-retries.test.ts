@@ -143,13 +143,27 @@ describe("a write that the key's state rejects", () => {
   );
 
   test.for(Object.entries(writes))(
-    '%s is not applied if no replica has stored it',
+    '%s has an unknown outcome only as a retry, whose first attempt may be in the network',
     async ([, { send, interfere, reason }]) => {
       await start();
       await interfere();
-      await expect(send('n1', retry)).rejects.toMatchObject({ detail: { ...notApplied.detail, reason } });
+      await expect(send('n1', first)).rejects.toMatchObject({ detail: { ...notApplied.detail, reason } });
+      await expect(send('n1', retry)).rejects.toMatchObject({ detail: { ...unknown.detail, reason } });
     },
   );
+
+  test('a retry in a linearizable bucket is not applied only if a revision or a start deadline rules out its first attempt', async () => {
+    await start();
+    const { context } = await cluster.put('n1', 'bank:k', 'old');
+    await cluster.put('n1', 'bank:k', 'other');
+    const send = (more: object) =>
+      cluster.put('n1', 'bank:k', 'mine', { ...rejectExisting, ...retry, ...more });
+    await expect(send({})).rejects.toMatchObject(unknown);
+    await expect(send({ causality: { $case: 'context', value: context } })).rejects.toMatchObject(notApplied);
+    await expect(send({ options: { ...retry.options, startAfterMicros: 1 } })).rejects.toMatchObject(
+      notApplied,
+    );
+  });
 
   test('a write has an unknown outcome if a fallback node may have stored it', async () => {
     await start();

@@ -1,0 +1,67 @@
+/** Answers what this replica knows about a key's write attempts, from its record and its request history. */
+
+import type { VersionedRecord } from '../core/causality/record.ts';
+import { hasUnlistedWrites, type RequestHistory } from '../core/causality/request-history.ts';
+import { findAttempt } from '../core/causality/request-memory.ts';
+import { type PartitionId, storeOf } from '../core/identity.ts';
+import type { AttemptStore } from '../storage/stores/attempt-store.ts';
+import type { KnownWrite } from './core/write-outcome.ts';
+import type { CurrentRecord, PendingRecords } from './pending-records.ts';
+import type { RecordPlace } from './record-cache.ts';
+
+export interface KnownAttemptsDependencies {
+  readonly requests: RequestHistory;
+  readonly gaps: Pick<AttemptStore, 'hasGap' | 'noteGap'>;
+  readonly identity: { readonly replica: number };
+}
+
+/** The methods throw EngineError. */
+export class KnownAttempts {
+  readonly #deps: KnownAttemptsDependencies;
+  readonly #pending: PendingRecords;
+
+  constructor(dependencies: KnownAttemptsDependencies, pending: PendingRecords) {
+    this.#deps = dependencies;
+    this.#pending = pending;
+  }
+
+  find(key: RecordPlace, requestId: Uint8Array): KnownWrite {
+    const onDisk = this.#findIn(key, requestId, this.#pending.stored(key.partition, key.recordKey));
+    // Check pending writes too, because the client may have timed out waiting for a slow disk.
+    const stored = onDisk.kind === 'unseen' ? this.#pending.storing(key.recordKey) : undefined;
+    if (stored === undefined) return onDisk;
+    const found = this.#findIn(key, requestId, this.#pending.current(key.partition, key.recordKey));
+    return found.kind === 'found' ? { ...found, stored } : found;
+  }
+
+  /** Returns false if no replica that a quorum read has asked can have replaced an attempt with this ID. `found` is what it has returned. */
+  mayBeRetry(key: RecordPlace, requestId: Uint8Array, found: VersionedRecord | undefined): boolean {
+    const { requests, gaps } = this.#deps;
+    const { recordKey, partition } = key;
+    if (requests.hasSkipped(recordKey) || requests.attemptsAt(recordKey, requestId).length > 0) return true;
+    const hasGap = gaps.hasGap(partition);
+    if (found === undefined && !hasGap) return false;
+    const current = this.#pending.current(partition, recordKey);
+    const own = current.kind === 'found' ? current.record : undefined;
+    if (found !== undefined && hasUnlistedWrites(own, found)) return true;
+    if (own === undefined) return false;
+    return findAttempt(own, requestId) !== undefined || (hasGap && requests.mayHaveReplaced(own));
+  }
+
+  /** Notes that the partition's records come from another node, without their request history. */
+  noteTransfer(partition: PartitionId): void {
+    this.#deps.gaps.noteGap(partition);
+  }
+
+  #findIn({ recordKey, partition }: RecordPlace, requestId: Uint8Array, current: CurrentRecord): KnownWrite {
+    if (current.kind === 'corrupt') return current;
+    if (current.kind === 'absent') return { kind: 'unseen', hasGap: false };
+    const { requests: memory, gaps, identity } = this.#deps;
+    const attempt = findAttempt(current.record, requestId, { memory, recordKey });
+    if (attempt === undefined)
+      return { kind: 'unseen', hasGap: gaps.hasGap(partition) && memory.mayHaveReplaced(current.record) };
+    const { dot, fingerprint, outrankedAt } = attempt;
+    const isOwn = storeOf(dot.replica) === storeOf(identity.replica);
+    return { kind: 'found', dot, fingerprint, outrankedAt, isOwn };
+  }
+}

@@ -1,0 +1,128 @@
+/** A request ID names one write in sibling and last-write-wins buckets, whatever happens between its attempts. */
+
+import { describe, expect, test } from 'vitest';
+import { ErrorReason, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
+import { at, increment, keyOf } from './harness/requests.ts';
+import { SimulatedCluster } from './harness/simulated-cluster.ts';
+
+const buckets = [{ name: 'latest', conflict_policy: 'last-write-wins' }];
+const keys = ['k', 'latest:k'];
+const requestId = Buffer.alloc(16, 1);
+const first = { options: { requestId, retry: false } };
+const retry = { options: { requestId, retry: true } };
+const unmarked = { options: { requestId } };
+const ownId = (byte: number) => ({ options: { requestId: Buffer.alloc(16, byte), retry: true } });
+const forgotten = {
+  detail: {
+    reason: ErrorReason.ERROR_REASON_REQUEST_FORGOTTEN,
+    writeOutcome: WriteOutcome.WRITE_OUTCOME_UNKNOWN,
+  },
+};
+
+async function putAndReplace(cluster: SimulatedCluster, via = 'n1'): Promise<void> {
+  for (const key of keys) {
+    await cluster.put('n1', key, 'old', first);
+    await cluster.put(via, key, 'new');
+  }
+}
+
+async function expectReplay(cluster: SimulatedCluster, via: string, how: object): Promise<void> {
+  for (const key of keys) {
+    expect((await cluster.put(via, key, 'old', how)).report?.replayed).toBe(true);
+    expect(await cluster.get(via, key)).toEqual(['new']);
+  }
+}
+
+test('a retry is recognized after a rolling restart and a power failure', async () => {
+  const cluster = await SimulatedCluster.start({ buckets });
+  const count = (how?: object) =>
+    cluster.node('n2').keyValue.update({ key: keyOf('count'), changes: increment(), ...how });
+  await putAndReplace(cluster);
+  await count(first);
+  for (let byte = 2; byte < 42; byte++) await count({ options: { requestId: Buffer.alloc(16, byte) } });
+  for (const node of cluster.ids) await cluster.restart(node);
+  await expectReplay(cluster, 'n2', retry);
+
+  await cluster.powerOff(...cluster.ids);
+  await cluster.start(...cluster.ids);
+  await expectReplay(cluster, 'n3', retry);
+  expect((await count(retry)).report?.replayed).toBe(true);
+  expect(await cluster.get('n1', 'count')).toEqual(['41']);
+
+  await cluster.kill('n1');
+  for (const key of keys)
+    expect((await cluster.put('n2', key, 'last', ownId(99))).report?.replayed).toBe(false);
+});
+
+test('an unmarked retry is recognized by a replica that has skipped its first attempt', async () => {
+  const cluster = await SimulatedCluster.start({ buckets });
+  await cluster.stop('n3');
+  await putAndReplace(cluster);
+  await cluster.start('n3');
+  await cluster.inSync(...keys);
+  await expectReplay(cluster, 'n3', unmarked);
+});
+
+test('a retry is recognized by a replica that has missed everything', async () => {
+  const settings = { anti_entropy: { enabled: false }, hints: { bytes_max: 0 } };
+  const cluster = await SimulatedCluster.start({ buckets, settings });
+  await cluster.stop('n3');
+  await putAndReplace(cluster);
+  await cluster.start('n3');
+  await expectReplay(cluster, 'n3', unmarked);
+});
+
+test("a retry doesn't undo a last-write-wins put whose coordinator has missed the first attempt", async () => {
+  const settings = { anti_entropy: { enabled: false }, hints: { bytes_max: 0 } };
+  const cluster = await SimulatedCluster.start({ buckets, settings });
+  await cluster.stop('n3');
+  await cluster.put('n1', 'latest:k', 'old', first);
+  await cluster.start('n3');
+  await cluster.put('n3', 'latest:k', 'new');
+  await cluster.kill('n1');
+  expect((await cluster.put('n3', 'latest:k', 'old', retry)).report?.replayed).toBe(true);
+  expect(await cluster.get('n2', 'latest:k')).toEqual(['new']);
+});
+
+test("a first attempt on a cut-off replica doesn't outlive a delete, even after the retry window", async () => {
+  const cluster = await SimulatedCluster.start();
+  await cluster.put('n1', 'k', 'before', at('all'));
+  await cluster.cut('n3');
+  await cluster.put('n3', 'k', 'old', at('one', first.options));
+  await cluster.put('n1', 'k', 'between');
+  await cluster.put('n1', 'k', 'old', retry);
+  await cluster.delete('n1', 'k');
+  await cluster.advance(660_000);
+  await cluster.heal();
+  await cluster.inSync('k');
+  expect(await cluster.get('n3', 'k')).toEqual([]);
+});
+
+describe('after a disk is replaced', () => {
+  async function replaceDisk(): Promise<SimulatedCluster> {
+    const cluster = await SimulatedCluster.start({ buckets });
+    await cluster.put('n1', 'written-once', 'v');
+    await cluster.stop('n3');
+    await putAndReplace(cluster);
+    await cluster.start('n3');
+    await cluster.inSync(...keys);
+    await cluster.wipe('n2');
+    await cluster.start('n2');
+    await cluster.inSync(...keys, 'written-once');
+    await cluster.advance(30_000);
+    return cluster;
+  }
+
+  test('a retry fails only if the one replica that knows its first attempt is down', async () => {
+    const cluster = await replaceDisk();
+    await cluster.kill('n1');
+    for (const key of keys)
+      await expect(cluster.put('n3', key, 'old', retry)).rejects.toMatchObject(forgotten);
+    // These keys have no replaced writes, so the gap can't hide an attempt.
+    for (const key of ['written-once', 'absent']) await cluster.put('n3', key, 'v', ownId(2));
+
+    await cluster.start('n1');
+    await expectReplay(cluster, 'n3', retry);
+    await cluster.put('n3', 'k', 'last', ownId(3));
+  });
+});
