@@ -75,7 +75,7 @@ const batchSizeMax = updatesMax;
  */
 const deadlineSkewMsMax = 500;
 /** The random pause before an update claims its request ID again doubles from the first limit to the second. */
-const pauseMs = { first: 4, max: 250 };
+const pauseMs = { first: 4, max: 250, inDoubt: 64 };
 const none: readonly never[] = [];
 
 export class CombinedUpdates {
@@ -178,7 +178,9 @@ export class CombinedUpdates {
     pausedMs: number,
   ): Promise<WriteEnd> {
     const { env } = parts;
-    if (claimed.kind === 'lost') throw claimed.error;
+    // A rival that has just given up releases its claim a moment later.
+    if (claimed.kind === 'lost' && (claimed.isInDoubt !== true || pausedMs >= pauseMs.inDoubt))
+      throw claimed.error;
     if (claimed.kind === 'misplaced') return { kind: 'misplaced', placed: plan.placed };
     try {
       const read = claimed.kind === 'found' ? await readEarlierAttempt(parts, operation, plan) : undefined;
@@ -204,6 +206,7 @@ export class CombinedUpdates {
     let joined: readonly WaitingUpdate[] = none;
     const together: CoordinatingReplica = {
       corruptionOf: (recordKey) => replica.corruptionOf(recordKey),
+      mayBeRetry: (...call) => replica.mayBeRetry(...call),
       prepare: () => replica.prepare(),
       coordinate: (key, _intent, options) => {
         const others = batch.others.filter((update) => this.#isInTime(update));

@@ -164,8 +164,9 @@ export class LocalReplica implements ReplicaClient {
       const found = this.#deps.records.findWrite(recordKey, requestId);
       if (found.kind === 'found' && found.stored !== undefined) {
         const later = this.#inTime(timeoutMs, done);
-        found.stored.then(
-          () => later({ kind: 'found', dot: found.dot, fingerprint: found.fingerprint }),
+        const { stored, ...attempt } = found;
+        stored.then(
+          () => later(attempt),
           () => later({ kind: 'failed', reason: 'storage-failed' }),
         );
         return;

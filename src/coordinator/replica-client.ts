@@ -81,7 +81,7 @@ export type MergeResponse =
 
 export type FindResponse =
   | (FoundAttempt & { readonly kind: 'found' })
-  | (StatedResponse & { readonly kind: 'unseen' })
+  | (StatedResponse & { readonly kind: 'unseen'; readonly hasGap?: boolean | undefined })
   | FailedCall;
 
 export type KeepResponse = HintOutcome | FailedCall;
@@ -141,6 +141,12 @@ export interface ReplicaClient {
 export interface CoordinatingReplica {
   /** Returns a number that changes whenever the record is found to be corrupt and may therefore be replaced by a peer's copy. */
   corruptionOf(recordKey: Uint8Array): number;
+  /** See `Replica.mayBeRetry`. */
+  mayBeRetry(
+    key: { readonly recordKey: Uint8Array; readonly partition: PartitionId },
+    requestId: Uint8Array,
+    found: VersionedRecord | undefined,
+  ): boolean;
   /** Returns `undefined` if `coordinate` can be called now. Otherwise, await the returned promise and call this again. */
   prepare(): Promise<void> | undefined;
   /** Creates a version and queues it for the disk. */

@@ -36,13 +36,13 @@ import type { Bucket } from '../core/layout/bucket.ts';
 import { matchesSum, type RequestSum } from '../core/request-sum.ts';
 import { sleep } from '../env/async.ts';
 import type { TouchResponse } from '../gen/kindred/v1/kv.ts';
-import { isUnseenEverywhere } from './earlier-attempt.ts';
 import { expirySumOf, requestSumOf } from './expiry-sum.ts';
 import { touchLinearizable } from './linearizable/linearizable-writes.ts';
 import type { ClientOperation, OperationDependencies } from './operation.ts';
 import { readStateOf } from './read-response.ts';
 import { requestIdOf } from './request-options.ts';
 import { agreedMicros, expiryFromNow } from './request-time.ts';
+import { isUnseenEverywhere } from './write-outcome.ts';
 import { writeReportMessage } from './write-response.ts';
 
 /** The maximum number of attempts when other clients keep deleting and creating the key. */

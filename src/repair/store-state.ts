@@ -132,6 +132,11 @@ export class StoreState implements PartitionStates {
     return this.#isComplete;
   }
 
+  /** True if this process has learned that its node has used another store. */
+  get hasPredecessor(): boolean {
+    return this.#predecessor === 'known';
+  }
+
   /** While this is true, an exchange with this store doesn't bound the replication lag behind its region. */
   get isJoiningRegions(): boolean {
     return this.#regionSync === 'syncing';

@@ -80,6 +80,11 @@ export class ClaimRound {
     return this.#failures.some(({ reason }) => reason === 'wrong-layout');
   }
 
+  /** True if a replica has another claim, or may have lost one. */
+  get isInDoubt(): boolean {
+    return [...this.#responses.values()].includes('doubtful');
+  }
+
   /** Asks the nearest quorum. Stops waiting for it soon after `read` has settled, because the read moves on from a slow replica. */
   askQuorum(read: () => Promise<unknown>): Promise<Verdict> {
     const { quorums } = this.#demand;

@@ -14,7 +14,7 @@ export type ClaimedRead =
   | { readonly kind: 'ready'; readonly read: PeerRecords | undefined }
   /** Another attempt has been stored, or may still take effect. */
   | { readonly kind: 'found' | 'held' | 'misplaced' }
-  | { readonly kind: 'lost'; readonly error: OperationError };
+  | { readonly kind: 'lost'; readonly error: OperationError; readonly isInDoubt?: boolean };
 
 /** Rejects with OperationError if the read fails, and with EngineError. `round` is undefined if no update has a request ID. */
 export async function claimAndRead(
@@ -38,7 +38,9 @@ export async function claimAndRead(
     return { kind: 'lost', error: new OperationError({ kind: 'request-forgotten' }) };
   const records = await read();
   if (verdict === 'won' || round === undefined) return { kind: 'ready', read: records };
-  return round.isMisplaced ? { kind: 'misplaced' } : { kind: 'lost', error: round.failure() };
+  return round.isMisplaced
+    ? { kind: 'misplaced' }
+    : { kind: 'lost', error: round.failure(), isInDoubt: round.isInDoubt };
 }
 
 /**

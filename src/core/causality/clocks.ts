@@ -82,28 +82,6 @@ export function sameClock(a: VectorClock, b: VectorClock): boolean {
   return a === b || (a.length === b.length && a.every((dot, index) => sameDot(dot, b[index] as Dot)));
 }
 
-/** Returns a 53-bit hash, for use where the clock itself would take too much memory. */
-export function clockHash(clock: VectorClock): number {
-  return (hash32(clock, 0xc2b2_ae35) & 0x1f_ffff) * 2 ** 32 + (hash32(clock, 0x85eb_ca6b) >>> 0);
-}
-
-function hash32(clock: VectorClock, multiplier: number): number {
-  let hash = clock.length;
-  for (const { replica, epoch, counter } of clock) {
-    hash = mixed(hash, replica, multiplier);
-    hash = mixed(hash, replica / 2 ** 32, multiplier);
-    hash = mixed(hash, epoch, multiplier);
-    hash = mixed(hash, counter, multiplier);
-    hash = mixed(hash, counter / 2 ** 32, multiplier);
-  }
-  return hash;
-}
-
-function mixed(hash: number, part: number, multiplier: number): number {
-  const product = Math.imul(hash ^ part, multiplier);
-  return product ^ (product >>> 15);
-}
-
 /** Returns the least upper bound of two clocks, reusing an argument if possible. */
 export function joinClocks(a: VectorClock, b: VectorClock): VectorClock {
   if (descends(a, b)) return a;

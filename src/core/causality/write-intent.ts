@@ -32,8 +32,8 @@ export interface WriteIntent {
   readonly requestId: Uint8Array | undefined;
   /** See `Version.expirySum`. Set only if the write has a request ID. */
   readonly expirySum?: number | undefined;
-  /** True if the request may have been sent before. */
-  readonly isRetry?: boolean;
+  /** True if the request is marked as a retry, and false if it has no ID or is marked as a first attempt. */
+  readonly isRetry?: boolean | undefined;
   /** In a last-write-wins bucket, backdates the write to just after the context's timestamp, so that any newer write wins. */
   readonly keepsLater?: boolean;
   /** The upper bound on the version's timestamp. See `start-window.ts`. */

@@ -18,6 +18,7 @@ import { brokenLinearizable } from './broken-linearizable.ts';
 import { brokenReconfiguration } from './broken-reconfiguration.ts';
 import { brokenRegions } from './broken-regions.ts';
 import { brokenRepair } from './broken-repair.ts';
+import { brokenRetries } from './broken-retries.ts';
 import { brokenScans } from './broken-scans.ts';
 import { brokenStorage } from './broken-storage.ts';
 import { brokenTransactions } from './broken-transactions.ts';
@@ -26,6 +27,7 @@ import { brokenWatches } from './broken-watches.ts';
 
 export const allBrokenVersions: readonly BrokenVersion[] = [
   ...brokenCausality,
+  ...brokenRetries,
   ...brokenCoordination,
   ...brokenStorage,
   ...brokenCaches,

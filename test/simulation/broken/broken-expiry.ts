@@ -31,7 +31,7 @@ export const brokenExpiry: readonly BrokenVersion[] = [
     bug: 'A retry reports that its write was not applied, although a cut-off replica has stored the first attempt.',
     repeats: 'Release 0.7.0',
     caughtBy: 'test/simulation/scenarios/rejected-retries.test.ts',
-    patches: [{ file: 'src/key-value/earlier-attempt.ts', was: "level: 'all'", becomes: "level: 'quorum'" }],
+    patches: [{ file: 'src/key-value/write-outcome.ts', was: "level: 'all'", becomes: "level: 'quorum'" }],
   },
   {
     name: 'put-trusts-one-replica',

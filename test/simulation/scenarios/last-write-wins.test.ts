@@ -156,15 +156,33 @@ describe('after a put with a timestamp in the future, which n3 has missed', () =
     expect(names(12)).toContain((await cluster.get('n2', key))[0]);
   });
 
-  test('a put that cannot be stamped again has an unknown outcome, and its retry is only replayed', async () => {
+  test('a put that cannot be stamped again has an unknown outcome, and its retry is stamped again', async () => {
     const cluster = await start();
     await putInFuture(cluster);
     const reads = cluster.hold(({ call }) => call.$case === 'read');
     await expect(cluster.put('n3', key, 'second', withId())).rejects.toMatchObject(unknownOutcome);
     reads.release();
-    expect((await cluster.put('n2', key, 'second', withId(true))).report?.replayed).toBe(true);
-    expect(await cluster.get('n2', key)).toEqual(['first']);
+    await cluster.put('n2', key, 'second', withId(true));
+    expect(await cluster.get('n2', key)).toEqual(['second']);
+
+    await cluster.put('n1', key, 'third');
+    expect((await cluster.put('n3', key, 'second', withId(true))).report?.replayed).toBe(true);
+    expect(await cluster.get('n2', key)).toEqual(['third']);
   });
+
+  test.for(['n1', 'n3'])(
+    'a retry through %s stamps an outranked delete with a context again',
+    async (via) => {
+      const cluster = await start();
+      const old = seen(await cluster.node('n3').keyValue.get({ key: keyOf(key) }));
+      await putInFuture(cluster);
+      const reads = cluster.hold(({ call }) => call.$case === 'read');
+      await expect(cluster.delete('n3', key, { ...old, ...withId() })).rejects.toMatchObject(unknownOutcome);
+      reads.release();
+      await cluster.delete(via, key, { ...old, ...withId(true) });
+      expect(await cluster.get('n2', key)).toEqual([]);
+    },
+  );
 
   test('a put wins although the replica that responds first has lost its disk', async () => {
     const cluster = await start();

@@ -112,6 +112,7 @@ export class CoordinatedCluster {
         replica: {
           prepare: () => this.prepare(),
           coordinate: (...call) => this.coordinate(...call),
+          mayBeRetry: () => false,
           corruptionOf: () => this.corruptionId,
         },
         hints: {
