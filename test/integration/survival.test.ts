@@ -25,6 +25,7 @@ import { crash } from '../survival/crash.ts';
 import { emptiedDisk } from '../survival/empty-disk.ts';
 import { endurance } from '../survival/endurance/endurance.ts';
 import { histories } from '../survival/histories.ts';
+import { increments } from '../survival/increments.ts';
 import { lock } from '../survival/lock.ts';
 import { toShards } from '../survival/machines.ts';
 import { oneKey } from '../survival/one-key.ts';
@@ -63,6 +64,10 @@ test('upgrade of machines that are still in format 13', { tags: ['slow', 'scale'
 
 testWithAndWithoutShards('empty-disk, with three nodes and few keys', { tags: 'slow' }, (shards) =>
   expectCorrect(emptiedDisk, { seconds: 3, keys: 500, nodes: 3, shards }),
+);
+
+test('increments, with each fault once on each of three nodes', { tags: 'slow' }, () =>
+  expectCorrect(increments, { seconds: 1, rounds: 9, increments: 5_000, clients: 16, nodes: 3 }),
 );
 
 test('endurance, with three nodes and two short rounds', { tags: 'slow' }, () =>

@@ -10,7 +10,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { forEachConcurrently } from '../../src/env/async.ts';
 import {
   atLeast,
-  atMost,
   type Campaign,
   type CampaignOptions,
   type Figure,
@@ -34,8 +33,6 @@ const inFlight = 32;
 /** Longer than a node pause, and longer than a client needs to detect one. */
 const timeoutMs = 120_000;
 const retryMs = 100;
-/** One duplicate is allowed per this many increments. */
-const oncePer = 100_000;
 
 export const count: Campaign = {
   name: 'count',
@@ -137,7 +134,7 @@ function figuresOf(
     shown('increments with unknown outcome', sum.unknown),
     none('acknowledged increments lost', sum.lost),
     shown('time until all replicas were in sync', run.levelMs / 1000, 's', 1),
-    atMost('increments applied twice', sum.twice, Math.ceil(sum.acknowledged / oncePer), '', 0),
+    none('increments applied twice', sum.twice),
     ...[...twiceDuring].map(([during, twice]) => shown(`  during: ${during}`, twice)),
   ];
 }

@@ -14,6 +14,7 @@ import { exact } from './exact.ts';
 import { exportAndImport } from './export.ts';
 import { grow, growResize, growUpgraded } from './grow.ts';
 import { histories } from './histories.ts';
+import { increments } from './increments.ts';
 import { linearizable } from './linearizable.ts';
 import { lock } from './lock.ts';
 import { machines, toShards } from './machines.ts';
@@ -37,6 +38,7 @@ const campaigns: readonly Campaign[] = [
   oneKey,
   underLoad,
   count,
+  increments,
   linearizable,
   histories,
   lock,
@@ -65,10 +67,10 @@ ${campaigns.map(({ name, describes }) => `  ${name.padEnd(15)} ${describes}`).jo
   --seconds S    duration of the fault (or use --minutes M)
   --keys N       number of keys
   --rounds N     number of rounds
-  --increments N number of increments (count)
-  --clients N    number of clients (count, exact, linearizable, lock, machines, transfers)
+  --increments N number of increments (count, increments)
+  --clients N    number of clients (count, exact, increments, linearizable, lock, machines, transfers)
   --from VERSION the release that founds the cluster in upgrade, which is first rolled to ${previousRelease} (default: ${previousRelease}, then 0.1.0)
-  --nodes N      cluster size, from 3 to 9 (default: 5, or 3 for endurance, grow, machines and to-shards); nodes per region in region-* (default: 3)
+  --nodes N      cluster size, from 3 to 9 (default: 5, or 3 for endurance, grow, increments, machines and to-shards); nodes per region in region-* (default: 3)
   --shards N     shards of each machine (upgrade, empty-disk, endurance; default: 1, or 2 for endurance)
   --engine KIND  lsm or btree (default: lsm)
   --seed N       random seed (default: 1)

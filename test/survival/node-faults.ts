@@ -23,6 +23,12 @@ export const killed: NodeFault = {
   end: (victim) => victim.start(),
 };
 
+export const restarted: NodeFault = {
+  name: 'graceful restart',
+  begin: (victim) => victim.kill('SIGTERM'),
+  end: (victim) => victim.start(),
+};
+
 export const paused: NodeFault = {
   name: 'SIGSTOP',
   begin: (victim) => victim.signal('SIGSTOP'),
