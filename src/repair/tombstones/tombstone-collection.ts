@@ -71,6 +71,8 @@ interface Scan {
   blocked?: { readonly place: PlacedKey; readonly arrivedAtMs: number };
 }
 
+type Page = Awaited<ReturnType<TombstoneStore['page']>>;
+
 /** An entry whose record has to be read. */
 interface DueEntry {
   readonly entry: IndexedTombstone;
@@ -79,6 +81,8 @@ interface DueEntry {
 }
 
 const pageEntries = 128;
+/** Most partitions have only a few entries, so their first pages are read together. */
+const partitionsAtOnce = 16;
 const sliceEntries = 256;
 /** The number of records that are read in one event-loop iteration. */
 const burstEntries = 32;
@@ -164,8 +168,9 @@ export class TombstoneCollection implements BackgroundService {
     const first = Math.floor(((Math.floor(runningMs() / this.#passMs) * goldenRatio) % 1) * due.length);
     this.#due = [];
     this.#ending = [];
-    for (const [partition] of [...due.slice(first), ...due.slice(0, first)]) {
-      await this.#scan(partition);
+    const partitions = [...due.slice(first), ...due.slice(0, first)].map(([partition]) => partition);
+    for (let at = 0; at < partitions.length; at += partitionsAtOnce) {
+      await this.#scanAll(partitions.slice(at, at + partitionsAtOnce));
       if (this.#tasks.signal.aborted) return;
     }
     await this.#collectSlice();
@@ -195,25 +200,38 @@ export class TombstoneCollection implements BackgroundService {
     }
   }
 
-  async #scan(partition: PartitionId): Promise<void> {
+  async #scanAll(partitions: readonly PartitionId[]): Promise<void> {
+    const { index, env } = this.#deps;
+    const pages = await Promise.all(
+      partitions.map((partition) => index.page(undefined, pageEntries, partition)),
+    );
+    for (const [at, partition] of partitions.entries())
+      if (!this.#tasks.signal.aborted) await this.#scan(partition, pages[at] as Page);
+    await yieldToEventLoop(env.timers);
+  }
+
+  async #scan(partition: PartitionId, first: Page): Promise<void> {
     const { index, runningMs, env } = this.#deps;
     const nowMs = runningMs();
     const schedule = new CollectionSchedule(nowMs, this.#graceMs);
     const scan: Scan = { schedule, startedAtMs: nowMs, firstArrivedAtMs: nowMs, collectable: 0, overdue: 0 };
-    let after: Uint8Array | undefined;
-    do {
-      const { entries, last } = await index.page(after, pageEntries, partition);
+    for (
+      let page = first;
+      !this.#tasks.signal.aborted;
+      page = await index.page(page.last, pageEntries, partition)
+    ) {
+      const { entries, last } = page;
       for (const entry of entries) {
         const place = this.#ownedPlace(entry.recordKey);
         // Most entries are too recent to be collected, so skip reading their records.
         if (place !== undefined && this.#mayBeDue(entry, place)) this.#due.push({ entry, place, scan });
         else keep(scan, entry, (entry.arrivedAtMs ?? 0) + this.#graceMs);
       }
-      after = last;
-      if (after === undefined) this.#ending.push([partition, scan]);
+      if (last === undefined) this.#ending.push([partition, scan]);
       if (this.#due.length >= sliceEntries) await this.#collectSlice();
+      if (last === undefined) return;
       await yieldToEventLoop(env.timers);
-    } while (after !== undefined && !this.#tasks.signal.aborted);
+    }
   }
 
   async #collectSlice(): Promise<void> {

@@ -35,7 +35,7 @@ export async function usageOf(machine: RealNode, directory: string, pauseMs: num
 async function read(machine: RealNode, directory: string): Promise<MachineUsage> {
   const processes: ProcessUsage[] = [];
   // One process at a time pauses for its collection.
-  for (const pid of [machine.pid, ...machine.memberPids])
+  for (const pid of new Set([machine.pid, ...machine.memberPids]))
     processes.push((await json(connect(join(directory, String(pid))))) as ProcessUsage);
   const total = (name: keyof ProcessUsage): number => processes.reduce((sum, each) => sum + each[name], 0);
   const series = (await machine.metrics()).count;
