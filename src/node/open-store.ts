@@ -8,6 +8,7 @@ import { logFailure } from '../storage/log-failure.ts';
 import { logMigration, progressLogger } from '../storage/migration/migration-log.ts';
 import { enterCluster } from './enter-cluster.ts';
 import { type Foundation, peerNetworkOf } from './foundation.ts';
+import { logRollback } from './log-rollback.ts';
 import type { NodeOverrides } from './node-overrides.ts';
 
 /** Opens the store, and waits until it has a cluster. Rejects like `enterCluster`. */
@@ -25,14 +26,13 @@ export async function openStore(foundation: Foundation, overrides: NodeOverrides
 }
 
 /** Opens the data directory, and logs any migration or recovery. Rejects with EngineError, IdentityError or the signal's reason. */
-async function openMigrated(
-  { config, env, log, metrics, layout, diskGuard, background }: Foundation,
-  overrides: NodeOverrides,
-): Promise<DataStore> {
+async function openMigrated(foundation: Foundation, overrides: NodeOverrides): Promise<DataStore> {
+  const { config, env, log, metrics, layout, diskGuard, background } = foundation;
+  const rollback = logRollback(foundation);
   const store = await openDataStore(
     {
       env,
-      openEngine: overrides.openEngine ?? openEngine,
+      openEngine: (options) => (overrides.openEngine ?? openEngine)({ ...options, rollback }),
       ...(overrides.quarantine !== undefined && { quarantine: overrides.quarantine }),
       hasSpace: () => !diskGuard.isLow,
       onQueued: (bytes) => diskGuard.queued(bytes),
@@ -92,11 +92,10 @@ async function openMigrated(
 }
 
 function logRecovery(store: DataStore, log: Logger, path: string): void {
-  if (store.tailDropped) {
+  if (store.tailDropped && store.identity.formerReplicaId === undefined) {
     log.warn(
-      'dropped a partially written batch at the end of the log. A power failure can leave one, and its writes were never ' +
-        'acknowledged. Corruption at the end of the log looks the same; in that case this node is missing acknowledged writes, and the ' +
-        'other replicas have them',
+      'dropped a partially written batch at the end of the log. A crash or a power failure can leave one. No write that is known to ' +
+        'have been synced is missing',
     );
   }
   if (store.quarantinedAt !== undefined) {

@@ -38,7 +38,7 @@ export async function adoptStoredMap(
   if (text !== undefined && map === undefined) {
     throw new IdentityError(
       'damaged',
-      `cannot decode the cluster map in ${config.storage.path}. Empty the data directory and start the node with --join to rebuild it from its peers`,
+      `cannot decode the cluster map in ${config.storage.path}. Move the directory away, and start the node with an empty data directory and --join to rebuild it from its peers`,
     );
   }
   const hasServed = identity.highWaterMicros > 0;

@@ -78,9 +78,8 @@ export interface StorageEngine {
   /** Absent if the engine has no directory. */
   readonly mark?: DirectoryMark;
   /**
-   * True if a torn batch at the end of the log was dropped at startup. After a power failure, that batch was never acknowledged.
-   * But corruption at the end of the log looks the same and loses acknowledged writes, so callers must assume the worst case. For
-   * example, identity-store.ts raises the epoch floor.
+   * True if the end of a log was dropped at startup. Unless `Rollback` reports otherwise, it looked like an unacknowledged write that a
+   * crash interrupted. Corruption right before a power failure can look the same, so open-identity-store.ts raises the epoch floor.
    */
   readonly tailDropped: boolean;
   /** Returns the latest value of the key, or `undefined`. The caller owns the returned bytes. Throws EngineError. */
@@ -168,6 +167,16 @@ export interface EngineOptions {
   readonly random?: Pick<Random, 'fraction'>;
   /** Timers for background maintenance. If omitted, the maintenance happens inline and blocks reads and writes. */
   readonly timers?: Pick<Timers, 'every'>;
+  /** If omitted, an engine with a corrupt log refuses to open. */
+  readonly rollback?: Rollback;
+}
+
+/** Lets a store with a corrupt log continue from the state before the corruption. Like a copy, it then takes a new replica ID. */
+export interface Rollback {
+  /** Returns true if other nodes can supply the missing writes. `store` has only the identity entries. */
+  isAllowed(store: Pick<StorageEngine, 'get'>): boolean;
+  /** `keptAt` is the folder to which the logs were copied. */
+  onRollback(problem: string, keptAt: string): void;
 }
 
 /** Opens or creates the engine's files under `path` and locks out other processes. Throws EngineError. */

@@ -142,7 +142,7 @@ class FlipRun {
     result.starts++;
     victim.start();
     let outcome = await startOf(victim);
-    const tailDropped = /partially written batch/.test(victim.log);
+    const tailDropped = /partially written batch|may lack acknowledged writes/.test(victim.log);
     if (tailDropped) {
       result.tailDropped++;
       outcome = await this.#startAsAnother(victim, outcome);

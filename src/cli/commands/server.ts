@@ -40,6 +40,12 @@ export function addServerCommand(program: Command, context: CommandContext): voi
       'run several members on this host, such as n1,n2, instead of one --node; they must share a zone, and each runs in its own process, which is restarted if it exits',
     )
     .option('--shards <count>', 'number of shards of a joining machine, or auto for one per core')
+    .addOption(
+      new Option(
+        '--salvage-into <directory>',
+        'copy what is readable in a corrupt data directory into an empty one, report what was dropped, and exit; the original is not modified',
+      ).conflicts(['nodes', 'printConfig', 'printAgreement']),
+    )
     .option('--print-config', 'print the effective configuration as JSON and exit')
     .option('--print-agreement', 'print the settings that all nodes must share as canonical JSON and exit')
     .addOption(new Option('--exit-with-parent', 'stop when the IPC channel to the parent closes').hideHelp())
@@ -52,10 +58,12 @@ export function addServerCommand(program: Command, context: CommandContext): voi
     async ({
       nodes,
       shards,
+      salvageInto,
       ...given
     }: ServerFlags & {
       nodes?: string;
       shards?: string;
+      salvageInto?: string;
       printConfig?: boolean;
       printAgreement?: boolean;
       exitWithParent?: boolean;
@@ -76,6 +84,11 @@ export function addServerCommand(program: Command, context: CommandContext): voi
         }
         if (shards !== undefined) flags = withShards(flags, shards, terminal);
         loaded = loadConfig({ ...flags, isForAnyMember: isPrinting && given.printConfig !== true }, terminal);
+        if (salvageInto !== undefined) {
+          const { salvage } = await import('../salvage.ts');
+          context.exit(await salvage(loaded.config, salvageInto, terminal));
+          return;
+        }
         if (!isPrinting) {
           const { config } = loaded;
           requireStoredShards(config);

@@ -36,6 +36,10 @@ export async function syncDirectory(path: string): Promise<void> {
   if (!isWindows()) await sync(path, 'r');
 }
 
+export function syncFile(path: string): Promise<void> {
+  return sync(path, isWindows() ? 'r+' : 'r');
+}
+
 async function sync(path: string, flags: 'r' | 'r+'): Promise<void> {
   const handle = await open(path, flags);
   await handle.sync().finally(() => handle.close());
@@ -64,6 +68,6 @@ export async function syncTree(path: string): Promise<void> {
   await syncDirectory(path);
   for (const entry of await readdir(path, { recursive: true, withFileTypes: true })) {
     const child = join(entry.parentPath, entry.name);
-    await (entry.isDirectory() ? syncDirectory(child) : sync(child, isWindows() ? 'r+' : 'r'));
+    await (entry.isDirectory() ? syncDirectory(child) : syncFile(child));
   }
 }

@@ -4,8 +4,8 @@
  * engines lock by opening an empty LevelDB database.
  */
 
-import { readFile, rm, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { access, constants, mkdir, readFile, rm, symlink, writeFile } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
 import { ClassicLevel } from 'classic-level';
 import { EngineError } from '../engine.ts';
 import { engineError } from '../engines/engine-failure.ts';
@@ -31,16 +31,34 @@ export async function lockDirectory(path: string): Promise<DirectoryLock> {
       },
     };
   } catch (cause) {
-    const error = engineError(cause, 'locking', path);
-    if (error.code !== 'locked') throw error;
-    const pid = (await readFile(holderFile, 'utf8').catch(() => '')).trim();
-    const holder = /^\d+$/.test(pid) ? `process ${pid}` : 'another process';
-    throw new EngineError(
-      'locked',
-      `the data directory ${path} is in use by ${holder}. Stop that process, or give this node its own data directory`,
-      { cause },
-    );
+    throw await lockError(cause, path, 'Stop that process, or give this node its own data directory');
   }
+}
+
+/** Like `lockDirectory`, but changes nothing in `path`. The lock's database is in `scratch`, and only links to the lock file. */
+export async function lockUnchanged(path: string, scratch: string): Promise<DirectoryLock> {
+  const file = resolve(path, 'lock', 'LOCK');
+  const isLockable = await access(file, constants.W_OK).then(
+    () => true,
+    // The file is missing or can't be locked, as on a read-only mount.
+    () => false,
+  );
+  try {
+    await mkdir(scratch);
+    if (isLockable) await symlink(file, join(scratch, 'LOCK'));
+    const lock = await openLevel(scratch);
+    return { release: () => lock.close().then(() => rm(scratch, { recursive: true })) };
+  } catch (cause) {
+    throw await lockError(cause, path, 'Stop that process first');
+  }
+}
+
+async function lockError(cause: unknown, path: string, advice: string): Promise<EngineError> {
+  const error = engineError(cause, 'locking', path);
+  if (error.code !== 'locked') return error;
+  const pid = (await readFile(join(path, 'lock-holder'), 'utf8').catch(() => '')).trim();
+  const holder = /^\d+$/.test(pid) ? `process ${pid}` : 'another process';
+  return new EngineError('locked', `the data directory ${path} is in use by ${holder}. ${advice}`, { cause });
 }
 
 /** Returns true if a process has locked `path`. An unreadable lock counts as free. */

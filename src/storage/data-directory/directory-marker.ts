@@ -16,7 +16,7 @@ import { mkdir, open, readdir, readFile, rm, stat, truncate } from 'node:fs/prom
 import { join } from 'node:path';
 import type { DirectoryMark } from '../engine.ts';
 import { engineError } from '../engines/engine-failure.ts';
-import { syncDirectory } from './directories.ts';
+import { syncDirectory, syncTree } from './directories.ts';
 
 const folderName = 'mark';
 const advice =
@@ -58,6 +58,14 @@ export async function readDirectoryMark(path: string): Promise<DirectoryMark> {
   } catch (cause) {
     throw engineError(cause, 'marking', path);
   }
+}
+
+/** Durably invalidates the markers, so that the store takes a new replica ID like a copy. */
+export async function markAsCopy(path: string): Promise<void> {
+  const folder = join(path, folderName);
+  await mkdir(folder, { recursive: true });
+  for (const name of await readdir(folder)) await truncate(join(folder, name));
+  await syncTree(folder);
 }
 
 /**

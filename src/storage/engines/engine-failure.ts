@@ -7,6 +7,10 @@ import { dirname } from 'node:path';
 import { raiseDescriptorLimit } from '../../config/descriptor-budget.ts';
 import { EngineError, type EngineErrorCode } from '../engine.ts';
 
+export const corruptionAdvice: string =
+  "Don't delete the directory. If other nodes have replicas of all its data, move it away, and start the node with an empty data " +
+  'directory to rebuild it from them. Otherwise, add --salvage-into NEW_DIRECTORY to the command to copy everything that is readable';
+
 /** Wraps a library error in an EngineError that includes the operation, the path and advice for the operator. */
 export function engineError(
   cause: unknown,
@@ -157,10 +161,7 @@ function adviceFor(code: EngineErrorCode): string {
     case 'disk-full':
       return 'Free up disk space, then restart the node. No acknowledged write was lost';
     case 'damaged':
-      return (
-        'Empty the data directory (or use another one) and start the node; it will rejoin as a new replica and be rebuilt ' +
-        'from its peers. Keep a copy of the directory if this was the only replica'
-      );
+      return corruptionAdvice;
     case 'io-error':
       return 'Check the disk (dmesg, smartctl), then restart the node';
     case 'locked':

@@ -43,6 +43,10 @@ export class BatchedReads {
     return done;
   }
 
+  get isIdle(): boolean {
+    return this.#pending.size === 0;
+  }
+
   /** Resolves when no read is queued or running. */
   async idle(): Promise<void> {
     while (this.#pending.size > 0) await Promise.all(this.#pending);

@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { planStorageDescriptors } from '../../config/descriptor-budget.ts';
 import { descriptorLimit } from '../../env/descriptor-limit.ts';
 import { syncDirectory } from '../data-directory/directories.ts';
+import { type ReadOptions, readPart } from '../data-directory/read-only-file.ts';
 import { entryAt, entryHead } from './value-entry.ts';
 import type { ValuePlace } from './value-place.ts';
 
@@ -36,6 +37,15 @@ export class BrokenFileError extends Error {
 /** The buffer sizes for scanning a file: `many` if its values are small, and `one` if they are large. Both fit the longest key. */
 const windowBytes = { many: 128 * 1024, one: 4 * 1024 };
 const suffix = '.values';
+
+export function valueFileName(file: number): string {
+  return `${String(file).padStart(6, '0')}${suffix}`;
+}
+
+/** Like `ValueFiles.read`, for a store that isn't open. */
+export function readValue(folder: string, place: ValuePlace, options?: ReadOptions): Uint8Array {
+  return readPart(join(folder, valueFileName(place.file)), options, place.offset, place.length);
+}
 
 export class ValueFiles {
   readonly #folder: string;
@@ -207,7 +217,7 @@ export class ValueFiles {
   }
 
   #pathOf(file: number): string {
-    return join(this.#folder, `${String(file).padStart(6, '0')}${suffix}`);
+    return join(this.#folder, valueFileName(file));
   }
 }
 

@@ -36,7 +36,7 @@ export function readFaultTests(tested: DiskEngine): void {
       const report = await read({ kind: 'overwrite-closed', ...overwrite });
       if ('signal' in report) expect.fail(`${report.signal} for ${where}`);
       for (const error of report.errors)
-        expect(error, where).toMatch(/^damaged: .* is corrupt: .+Empty the data directory/s);
+        expect(error, where).toMatch(/^damaged: .* is corrupt: .+--salvage-into/s);
       if (isDetected(report)) detected++;
       // The engine has reported that it may have lost its latest writes.
       if (report.tailDropped) continue;

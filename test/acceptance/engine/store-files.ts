@@ -3,7 +3,9 @@
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative } from 'node:path';
-import { onTestFinished } from 'vitest';
+import { expect, onTestFinished } from 'vitest';
+import { loggedEntries } from '../../../src/storage/engines/rocksdb/log-pages.ts';
+import { readSyncRecord } from '../../../src/storage/engines/rocksdb/sync-record.ts';
 
 /** The contents of each file, by relative path. */
 export type StoreFiles = ReadonlyMap<string, Buffer>;
@@ -13,6 +15,15 @@ export function readStoreFiles(path: string): StoreFiles {
     .filter((entry) => entry.isFile())
     .map((entry) => join(entry.parentPath, entry.name));
   return new Map(files.sort().map((file) => [relative(path, file), readFileSync(file)]));
+}
+
+/** Waits until a running RocksDB engine has recorded that the last entry of its front log is synced. */
+export async function frontLogRecorded(path: string): Promise<void> {
+  const folder = join(path, 'rocksdb');
+  const last = loggedEntries(readFileSync(join(folder, 'front-log'))).at(-1);
+  await expect
+    .poll(() => readSyncRecord(folder).front?.page, { timeout: 30_000 })
+    .toBeGreaterThan(last?.page ?? 0);
 }
 
 /** Creates a directory that is removed when the current test ends. */

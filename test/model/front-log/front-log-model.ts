@@ -69,14 +69,14 @@ export class FrontLogModel {
   }
 
   /** Writes batches until the log holds several, and then damages each page of the file in turn. */
-  async damageEachPage(): Promise<{ rejected: number; reported: number }> {
+  async damageEachPage(): Promise<{ rejected: number; opened: number }> {
     const write = async (): Promise<void> => {
       await this.#log.recover();
       for (let count = this.#random.between(5, 20); count > 0; count--)
         await this.#write(true, [10, 10, 5_000]);
     };
     await this.#drive(this.disk, write());
-    const outcomes = { rejected: 0, reported: 0 };
+    const outcomes = { rejected: 0, opened: 0 };
     for (let damage = 0; damage <= 2 * slots; damage++) {
       const disk = this.disk.afterKill();
       const start = (damage % slots) * pageBytes;
@@ -88,15 +88,37 @@ export class FrontLogModel {
         assert.equal(error.code, 'damaged'),
       );
       if (recovery === undefined) outcomes.rejected++;
-      else if (!recovery.tailDropped) this.#checkContents(disk.contents, 'written');
       else {
-        // Damage may cost the last batch, but no other.
-        assert.ok(
-          this.#batches.slice(0, -1).every(({ witness }) => disk.contents.has(witness)),
-          'damage hid a valid entry',
-        );
-        outcomes.reported++;
+        this.#checkContents(disk.contents, 'written');
+        assert.ok(!recovery.tailDropped, 'damage to an unused page was reported as a dropped batch');
+        outcomes.opened++;
       }
+    }
+    return outcomes;
+  }
+
+  /** Writes batches until the last one is in the file, and then takes more and more commits from the database. */
+  async loseEachCommit(): Promise<{ rejected: number }> {
+    const write = async (): Promise<void> => {
+      await this.#log.recover();
+      for (let round = this.#random.between(1, 3); round > 0; round--) {
+        await this.#write(false, [10]);
+        for (let count = this.#random.between(5, 12); count > 0; count--) await this.#write(true, [10]);
+      }
+      while (!this.disk.bytes.includes(`w${this.#batches.length - 1}\0`)) await this.#write(true, [10]);
+    };
+    await this.#drive(this.disk, write());
+    const outcomes = { rejected: 0 };
+    for (let count = 1; count <= this.#batches.length; count++) {
+      const disk = this.disk.afterKill();
+      disk.loseCommits(count);
+      const recovery = await this.#drive(disk, this.#logOn(disk).recover()).catch((error) =>
+        assert.equal(error.code, 'damaged'),
+      );
+      if (recovery === undefined) {
+        assert.ok(disk.bytes.equals(this.disk.bytes), 'a rejected start changed the file');
+        outcomes.rejected++;
+      } else this.#checkContents(disk.contents, 'written');
     }
     return outcomes;
   }
@@ -120,7 +142,8 @@ export class FrontLogModel {
           assert.equal(error.code, 'damaged'),
         );
         outcomes[recovery === undefined ? 'rejected' : 'opened']++;
-        if (recovery === undefined) continue;
+        // A node with peers continues anyway.
+        if (recovery === undefined) await this.#drive(disk, this.#logOn(disk).recover(true));
         const { contents } = disk;
         const kept = this.#batches.filter(({ witness }) => contents.has(witness)).length;
         const expected = this.#expected((batch) => this.#batches.indexOf(batch) < kept);

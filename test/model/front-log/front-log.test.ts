@@ -28,12 +28,17 @@ test(`a full disk or a failed sync at any point stops the log, and loses no ackn
   for (let round = 0; round < rounds; round++) await failEachOperation(FrontLog, seed + round);
 });
 
-test(`damage to any page is rejected or reported, unless it is harmless (seed ${seed})`, async () => {
+test(`damage to any page is rejected, unless it is harmless (seed ${seed})`, async () => {
   const outcomes = [];
   for (let round = 0; round < 5 * rounds; round++)
     outcomes.push(await new FrontLogModel(FrontLog, seed + round).damageEachPage());
   expect(outcomes.some(({ rejected }) => rejected > 1)).toBe(true);
-  expect(outcomes.some(({ reported }) => reported > 0)).toBe(true);
+  expect(outcomes.some(({ opened }) => opened > 0)).toBe(true);
+});
+
+test(`a database that has lost commits is rejected, unless the file has their batches (seed ${seed})`, async () => {
+  for (let round = 0; round < rounds; round++)
+    expect((await new FrontLogModel(FrontLog, seed + round).loseEachCommit()).rejected).toBeGreaterThan(0);
 });
 
 test(`a file from another moment is rejected, unless it yields a state that the store once had (seed ${seed})`, async () => {
@@ -59,22 +64,27 @@ const plantedBugs: Readonly<Record<string, readonly [original: string, replaceme
     'number < first + slots - (first % slots);',
   ],
   'recovery takes damage before a valid entry for a torn tail': [
-    "page.start !== start) return { kind: 'corrupt' }",
-    "page.start !== start) return { kind: 'torn', entries, end: start }",
+    "page.start !== start) return found('corrupt')",
+    "page.start !== start) return found('torn')",
   ],
   'recovery accepts a missing file': [
-    "pageBytes) return { kind: 'corrupt' }",
-    "pageBytes) return { kind: 'whole', entries: [] }",
+    'const position = storedPosition(database, format);',
+    'const position = file.length > 0 ? storedPosition(database, format) : undefined;',
   ],
-  'recovery hides an unreadable last entry': ['isTorn || parts.length > 0', 'parts.length > 0'],
+  'recovery takes a corrupt last entry for a torn one': ["isCorrupt ||= state === 'corrupt';", ''],
+  'recovery takes a flipped bit for a torn write': ['beforeFlippedBit(bytes);', 'undefined;'],
+  'recovery discards the file of a lost attachment': [
+    'newestAttachment(file) > lastAttachment(database, format)',
+    'false',
+  ],
   'recovery replays the entries backward': ['pack(found.entries,', 'pack(found.entries.toReversed(),'],
   'recovery does not sync what it replays': [
-    'position.takeOptional())), true)',
-    'position.takeOptional())), false)',
+    'position.fencedValue)), true)',
+    'position.fencedValue)), false)',
   ],
   'recovery trusts an unsynced position': ['await database.apply(new Uint8Array(0), true);', ''],
   'recovery forgets the value behind the fence': [
-    '#detachment(position.takeOptional())',
+    '#detachment(position.fencedValue)',
     '#detachment(undefined)',
   ],
   'recovery continues into a later attachment': ['page.attachment !== attachment', 'false'],
@@ -87,7 +97,7 @@ const plantedBugs: Readonly<Record<string, readonly [original: string, replaceme
   'the position overtakes unsynced entries': ['if (this.#sent > this.#released)', 'if (false)'],
   'a batch overtakes the log': ['if (this.#attached !== undefined) {', 'if (false) {'],
   'the log attaches during a removal': ['this.#directTasks === 0', 'true'],
-  'there is no fence': ["{ kind: 'put', ...fence }, ", ''],
+  'there is no fence': ["{ kind: 'put', ...fence },", ''],
   'a snapshot misses the log': ['name >= from && name < to', 'name > from && name < to'],
   'a get misses the log': ['if (!this.#index.has(name))', 'if (true)'],
   'the log continues after a failure': ['if (this.#failure !== undefined) throw', 'if (false) throw'],
@@ -104,6 +114,7 @@ test('the same search finds nothing without a planted bug', { tags: 'gate' }, as
 async function search(Log: typeof FrontLog): Promise<void> {
   for (let round = 1; round <= 12; round++) {
     await new FrontLogModel(Log, round).damageEachPage();
+    await new FrontLogModel(Log, round).loseEachCommit();
     await new FrontLogModel(Log, round).run(steps);
     await new FrontLogModel(Log, round).mixMoments(steps / 2);
     if (round === 2) await failEachOperation(Log, round);

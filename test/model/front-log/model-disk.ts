@@ -46,6 +46,7 @@ export class ModelDisk {
   /** Gets see a commit only when it completes, which is the worst case for the log's index. */
   #visible: Contents = new Map();
   #hidden: Changes[] = [];
+  #history: Changes[] = [];
   #isDatabaseBroken = false;
   #syncs = 0;
   readonly #random: SeededRandom;
@@ -54,8 +55,15 @@ export class ModelDisk {
     this.#random = random;
   }
 
+  /** Leaves out the number of the last attachment, which the engine hides from its callers. */
   get contents(): Contents {
-    return changed(this.#synced, this.#unsynced);
+    return changed(this.#synced, [...this.#unsynced, [['format\0\0\0', undefined]]]);
+  }
+
+  /** Forgets the last commits of the database, as corruption at the end of its log does. */
+  loseCommits(count: number): void {
+    this.#synced = this.#visible = changed(new Map(), this.#history.slice(0, -count));
+    this.#unsynced = [];
   }
 
   async snapshot(): Promise<Contents> {
@@ -107,6 +115,7 @@ export class ModelDisk {
     if (!this.#isDatabaseBroken && (!fails || this.#random.percent(50))) this.#unsynced.push(changes);
     this.#isDatabaseBroken ||= fails;
     this.#hidden.push(changes);
+    this.#history.push(changes);
     if (sync) assert.equal(this.#syncs++, 0, 'two syncs overlap');
     const done = this.#run('database', this.#isDatabaseBroken, () => {
       this.#visible = changed(this.#visible, this.#hidden.splice(0, this.#hidden.indexOf(changes) + 1));
@@ -123,7 +132,8 @@ export class ModelDisk {
     disk.#durableBytes = this.#durableBytes;
     disk.#synced = this.#synced;
     disk.#unsynced = [...this.#unsynced];
-    disk.#visible = this.contents;
+    disk.#visible = changed(this.#synced, this.#unsynced);
+    disk.#history = [...this.#history];
     return disk;
   }
 

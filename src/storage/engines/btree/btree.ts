@@ -13,7 +13,7 @@ import { join } from 'node:path';
 import { open, type RootDatabase, type Transaction } from 'lmdb';
 import { assert } from '../../../core/assert.ts';
 import { compareBytes, equalBytes } from '../../../core/bytes.ts';
-import { directorySizeBytes } from '../../data-directory/directories.ts';
+import { directorySizeBytes, pathExists, syncDirectory, syncFile } from '../../data-directory/directories.ts';
 import { type DirectoryLock, lockDirectory } from '../../data-directory/directory-lock.ts';
 import { readDirectoryMark } from '../../data-directory/directory-marker.ts';
 import { measureSpace } from '../../data-directory/disk-space.ts';
@@ -27,11 +27,8 @@ import type {
 } from '../../engine.ts';
 import { corruptError, engineError, FailStop } from '../engine-failure.ts';
 import { checkBtreeFile } from './btree-check.ts';
+import { mapBytes } from './btree-pages.ts';
 
-/**
- * The size of the memory map. It uses only address space, and the file grows as needed. A fixed size avoids remapping during reads.
- */
-const mapBytes = 2 ** 40;
 /** LMDB's maximum key length with 4 KiB pages. Kindred's keys are at most 3 + 64 + 1 + 1,024 bytes long. */
 const keyLengthMax = 1978;
 
@@ -46,9 +43,10 @@ export async function openBtreeEngine(
   const lock = await lockDirectory(path);
   try {
     const folder = join(path, 'btree');
-    await mkdir(folder, { recursive: true });
-    await checkBtreeFile(join(folder, 'data.mdb'), { pages: options.integrityCheck !== 'quick' });
     const mark = await readDirectoryMark(path);
+    const mustExist = mark.found.length > 0 && pathExists(folder);
+    await mkdir(folder, { recursive: true });
+    await checkBtreeFile(join(folder, 'data.mdb'), { pages: options.integrityCheck !== 'quick', mustExist });
     const lmdb = open<Buffer, Uint8Array>({
       path: folder,
       noSubdir: false,
@@ -59,6 +57,14 @@ export async function openBtreeEngine(
       eventTurnBatching: false,
       mapSize: mapBytes,
     });
+    // LMDB doesn't sync a new file. From the first marker on, an empty file counts as corrupt.
+    if (!mustExist)
+      await Promise.all([syncFile(join(folder, 'data.mdb')), syncDirectory(folder)]).catch(
+        async (error: unknown) => {
+          await lmdb.close();
+          throw error;
+        },
+      );
     return new BtreeEngine(lmdb, lock, path, mark);
   } catch (cause) {
     // Report the original error, not a follow-on error from unlocking.

@@ -7,9 +7,14 @@ import { setImmediate } from 'node:timers/promises';
 import type { Worker } from 'node:worker_threads';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { all, bytes, put, remove, text } from '../../../../test/acceptance/engine/engine-entries.ts';
-import { readStoreFiles, temporaryStore } from '../../../../test/acceptance/engine/store-files.ts';
+import {
+  frontLogRecorded,
+  readStoreFiles,
+  temporaryStore,
+} from '../../../../test/acceptance/engine/store-files.ts';
 import type { KeyRange, StorageEngine } from '../../engine.ts';
 import { openRocksEngine } from './rocksdb.ts';
+import { syncRecordName } from './sync-record.ts';
 
 const logName = join('rocksdb', 'front-log');
 const keys: KeyRange = { from: bytes('key'), to: bytes('kez') };
@@ -91,8 +96,9 @@ describe('the front log', { tags: 'gate' }, () => {
     expect(pages).toBeLessThanOrEqual(2);
   });
 
-  test('rejects damage before the last entry and a missing file, and reports damage in the last entry', async () => {
+  test('rejects damage in any entry and a missing file', async () => {
     const { path } = await loggedStore();
+    await frontLogRecorded(path);
     const [middle, missing, last] = [
       readStoreFiles(path),
       new Map(readStoreFiles(path)),
@@ -101,11 +107,27 @@ describe('the front log', { tags: 'gate' }, () => {
     flipIn(middle, 'value-18.');
     missing.delete(logName);
     flipIn(last, 'value-19.');
-    for (const damaged of [temporaryStore(middle), temporaryStore(missing)])
+    for (const damaged of [middle, missing, last].map((files) => temporaryStore(files)))
       for (let start = 0; start < 2; start++)
         await expect(open(damaged)).rejects.toMatchObject({ code: 'damaged' });
-    const engine = await open(temporaryStore(last));
+  });
+
+  test('drops a garbled last entry that is not known to have been synced', async () => {
+    const files = new Map(readStoreFiles((await loggedStore()).path));
+    files.delete(join('rocksdb', syncRecordName));
+    flipIn(files, 'value-19.');
+    const engine = await open(temporaryStore(files));
     expect([engine.tailDropped, await listed(engine, keys)]).toEqual([true, named(19)]);
+  });
+
+  test('rejects the loss of the commit that attached it, even after a power failure', async () => {
+    const files = new Map(readStoreFiles((await loggedStore()).path));
+    files.delete(join('rocksdb', syncRecordName));
+    for (const [name, contents] of files)
+      if (/^rocksdb.\d+\.log$/.test(name)) files.set(name, contents.subarray(0, -3));
+    const path = temporaryStore(files);
+    await expect(open(path)).rejects.toMatchObject({ code: 'damaged' });
+    expect(filesWith(path, 'value-19.')).toEqual([logName]);
   });
 
   test('rejects a file whose unreadable end is longer than any batch', async () => {

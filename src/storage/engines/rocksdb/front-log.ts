@@ -8,6 +8,7 @@
  * - A page is overwritten only after a position beyond it has been synced.
  * - Entries are replayed only onto the state that they continue. After a live copy or corruption, the file can be newer or older than
  *   the database. The position therefore names its attachment, and the database records the end of the entries that it has.
+ * - The database keeps the number of the latest attachment after a detach too. A page with a higher one proves that it has lost a commit.
  * - While the log is attached, the database holds a fence, which makes releases that don't know the log reject the store.
  */
 
@@ -19,7 +20,16 @@ import type { EngineOperation, KeyRange } from '../../engine.ts';
 import { number64, readNumber64 } from '../../number64.ts';
 import { corruptError } from '../engine-failure.ts';
 import type { LogFile } from './log-file.ts';
-import { blankFile, encodeEntry, findEntries, pageBytes, pagesFor } from './log-pages.ts';
+import {
+  blankFile,
+  encodeEntry,
+  type FoundEntries,
+  findEntries,
+  type LogPosition,
+  newestAttachment,
+  pageBytes,
+  pagesFor,
+} from './log-pages.ts';
 import { FieldReader, FieldWriter, packedBytes } from './packed-fields.ts';
 
 /**
@@ -35,22 +45,29 @@ export interface Database {
   apply(packed: Uint8Array<ArrayBuffer>, sync: boolean): Promise<void>;
 }
 
+type Lookup = Pick<Database, 'get'>;
+
 export interface FrontLogDependencies {
   readonly file: LogFile;
   readonly database: Database;
   /** Is called when a write or a sync fails, also in the background. The log rejects all later writes. */
   readonly onError: (cause: unknown) => void;
+  /** Is called when `FrontLog.end` has moved. */
+  readonly onAppended?: () => void;
 }
 
-export interface FrontLogOptions {
+export interface LogFormat {
   /** Replaces the value of its key in the database while the log is attached. Readers still see the original value. */
   readonly fence: { readonly key: Uint8Array; readonly value: Uint8Array };
-  /** At least `slots`. It should be random, so that the file of another run is never replayed. */
-  readonly firstPage: number;
   /** The size of the file in pages. It also bounds the batches in memory. */
   readonly slots: number;
   /** A larger batch goes straight to the database. This must not exceed half of the slots. */
   readonly entryPagesMax: number;
+}
+
+export interface FrontLogOptions extends LogFormat {
+  /** At least `slots`. It should be random, so that the file of another run is never replayed. */
+  readonly firstPage: number;
   /** The log is attached after this many consecutive batches that suit it, because detaching it costs a sync. */
   readonly streakMin: number;
 }
@@ -61,14 +78,62 @@ interface Entry {
   readonly packed: Uint8Array;
 }
 
+/** The keys of the log's own entries in the database, which directly follow the fence's key. */
+export type LogKeys = Readonly<Record<'position' | 'sent' | 'attachment', Uint8Array>>;
+
+export interface StoredPosition extends LogPosition {
+  readonly fencedValue: Uint8Array | undefined;
+}
+
 const briefUsePenalty = 8;
+/** Lower numbers restart in every run, and the database doesn't keep them. */
+const firstAttachment = 2 ** 40;
+
+export function logKeysOf({ fence }: LogFormat): LogKeys {
+  const after = (zeros: number): Uint8Array => Uint8Array.of(...fence.key, ...new Uint8Array(zeros));
+  return { position: after(1), sent: after(2), attachment: after(3) };
+}
+
+export function storedPosition(database: Lookup, format: LogFormat): StoredPosition | undefined {
+  const stored = database.get(logKeysOf(format).position);
+  if (stored === undefined) return undefined;
+  const fields = new FieldReader(new Uint8Array(stored).buffer);
+  return {
+    page: numberIn(fields.take()),
+    attachment: numberIn(fields.take()),
+    fencedValue: fields.takeOptional(),
+  };
+}
+
+export function lastAttachment(database: Lookup, format: LogFormat): number {
+  const stored = database.get(logKeysOf(format).attachment);
+  return stored === undefined ? firstAttachment : numberIn(stored);
+}
+
+/**
+ * Compares the file with the database, and returns the entries that continue the database's state, even if later ones are lost.
+ * `synced` is a position that the file is known to have reached.
+ */
+export function planReplay(
+  database: Lookup,
+  file: Buffer,
+  format: LogFormat,
+  synced?: LogPosition,
+): Omit<FoundEntries, 'end'> {
+  const isAhead = newestAttachment(file) > lastAttachment(database, format);
+  const position = storedPosition(database, format);
+  if (position === undefined) return { kind: isAhead ? 'corrupt' : 'whole', entries: [] };
+  const found = findEntries(file, position, format);
+  const sent = database.get(logKeysOf(format).sent);
+  if (sent !== undefined && found.end < numberIn(sent)) return { kind: 'corrupt', entries: [] };
+  const isShort = synced?.attachment === position.attachment && found.end < synced.page;
+  return isAhead || isShort ? { ...found, kind: 'corrupt' } : found;
+}
 
 export class FrontLog {
   readonly #deps: FrontLogDependencies;
   readonly #options: FrontLogOptions;
-  /** These two keys directly follow the fence's key. */
-  readonly #positionKey: Uint8Array;
-  readonly #sentKey: Uint8Array;
+  readonly #keys: LogKeys;
   readonly #turns = new Semaphore(1);
   readonly #fields = new FieldWriter();
   readonly #pages: Buffer;
@@ -92,33 +157,31 @@ export class FrontLog {
   constructor(dependencies: FrontLogDependencies, options: FrontLogOptions) {
     this.#deps = dependencies;
     this.#options = options;
-    this.#positionKey = Uint8Array.of(...options.fence.key, 0);
-    this.#sentKey = Uint8Array.of(...this.#positionKey, 0);
+    this.#keys = logKeysOf(options);
     this.#pages = Buffer.alloc(options.entryPagesMax * pageBytes);
     this.#written = this.#sent = this.#released = options.firstPage;
   }
 
-  /** Replays the log of the previous run, and starts a new one. Call this first. Throws EngineError `damaged`. */
-  async recover(): Promise<{ readonly tailDropped: boolean }> {
+  /** The position after the last durable entry. */
+  get end(): LogPosition {
+    return { page: this.#written, attachment: this.#attachments };
+  }
+
+  /** Replays the log of the previous run, and starts a new one. Call this first. Throws EngineError `damaged`, unless it `acceptsLoss`. */
+  async recover(acceptsLoss = false): Promise<{ readonly tailDropped: boolean }> {
     const { file, database } = this.#deps;
-    const { slots } = this.#options;
     // If the previous run was killed during a sync, its last change to the position isn't durable yet.
     await database.apply(new Uint8Array(0), true);
-    const stored = database.get(this.#positionKey);
-    let tailDropped = false;
-    if (stored !== undefined) {
-      const position = new FieldReader(new Uint8Array(stored).buffer);
-      const first = { page: numberIn(position.take()), attachment: numberIn(position.take()) };
-      const found = findEntries(await file.read(), first, this.#options);
-      const sent = database.get(this.#sentKey);
-      if (found.kind === 'corrupt' || (sent !== undefined && found.end < numberIn(sent)))
-        throw corruptError(file.path, "the log is missing or unreadable, or doesn't match the other files");
-      await database.apply(pack(found.entries, this.#detachment(position.takeOptional())), true);
-      tailDropped = found.kind === 'torn';
-    }
-    await file.create(blankFile(this.#written, slots));
+    const found = planReplay(database, await file.read(), this.#options);
+    if (found.kind === 'corrupt' && !acceptsLoss)
+      throw corruptError(file.path, "the log is missing or unreadable, or doesn't match the other files");
+    const position = storedPosition(database, this.#options);
+    if (position !== undefined)
+      await database.apply(pack(found.entries, this.#detachment(position.fencedValue)), true);
+    this.#attachments = lastAttachment(database, this.#options);
+    await file.create(blankFile(this.#written, this.#options.slots));
     this.#blankAt = this.#written;
-    return { tailDropped };
+    return { tailDropped: found.kind !== 'whole' };
   }
 
   /** The caller owns the result. */
@@ -153,7 +216,7 @@ export class FrontLog {
    */
   withSnapshot<Result>(ranges: readonly KeyRange[], open: () => Promise<Result>): Promise<Result> {
     const includesFence = ({ from, to }: KeyRange): boolean =>
-      compareBytes(from, this.#sentKey) <= 0 && compareBytes(to, this.#options.fence.key) > 0;
+      compareBytes(from, this.#keys.sent) <= 0 && compareBytes(to, this.#options.fence.key) > 0;
     if (ranges.some(includesFence))
       return this.#turns.run(async () => {
         await this.#guarded(() => this.#detach());
@@ -174,10 +237,17 @@ export class FrontLog {
     }
   }
 
-  /** Detaches the log and overwrites its entries, which may hold values that have been deleted. */
-  erase(): Promise<void> {
+  /** Detaches the log, and runs a task that delays all later writes. */
+  alone(task: () => Promise<void>): Promise<void> {
     return this.#inTurn(async () => {
       await this.#detach();
+      await task();
+    });
+  }
+
+  /** Detaches the log and overwrites its entries, which may hold values that have been deleted. */
+  erase(): Promise<void> {
+    return this.alone(async () => {
       if (this.#blankAt === this.#written) return;
       await this.#deps.file.write(blankFile(this.#written, this.#options.slots), 0);
       this.#blankAt = this.#written;
@@ -264,6 +334,7 @@ export class FrontLog {
     this.#check();
     this.#entries.push({ end, packed });
     this.#written = end;
+    this.#deps.onAppended?.();
     if (end - this.#released >= slots / 2) void this.#startCheckpoint();
   }
 
@@ -281,7 +352,13 @@ export class FrontLog {
     const stored = database.get(fence.key);
     this.#attachments++;
     this.#attached = { firstPage: this.#written, fencedValue: stored && new Uint8Array(stored) };
-    await database.write([...operations, { kind: 'put', ...fence }, this.#position()], true);
+    const attachment = { key: this.#keys.attachment, value: number64(this.#attachments) };
+    const own: EngineOperation[] = [
+      { kind: 'put', ...fence },
+      { kind: 'put', ...attachment },
+      this.#position(),
+    ];
+    await database.write([...operations, ...own], true);
   }
 
   async #detach(): Promise<void> {
@@ -317,7 +394,7 @@ export class FrontLog {
     const unsent = this.#entries.filter(({ end }) => end > this.#sent).map(({ packed }) => packed);
     const sent = this.#written;
     this.#sent = sent;
-    const progress: EngineOperation = { kind: 'put', key: this.#sentKey, value: number64(sent) };
+    const progress: EngineOperation = { kind: 'put', key: this.#keys.sent, value: number64(sent) };
     await this.#deps.database.apply(pack(unsent, [progress, ...operations]), sync);
     this.#entries = this.#entries.filter(({ end }) => end > sent);
     this.#index = new Map();
@@ -329,15 +406,15 @@ export class FrontLog {
     fields.add(number64(this.#written));
     fields.add(number64(this.#attachments));
     fields.add(this.#attached?.fencedValue);
-    return { kind: 'put', key: this.#positionKey, value: fields.copy() };
+    return { kind: 'put', key: this.#keys.position, value: fields.copy() };
   }
 
   #detachment(value: Uint8Array | undefined): readonly EngineOperation[] {
     const { key } = this.#options.fence;
     return [
       value === undefined ? { kind: 'delete', key } : { kind: 'put', key, value },
-      { kind: 'delete', key: this.#positionKey },
-      { kind: 'delete', key: this.#sentKey },
+      { kind: 'delete', key: this.#keys.position },
+      { kind: 'delete', key: this.#keys.sent },
     ];
   }
 }

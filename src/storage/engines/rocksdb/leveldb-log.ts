@@ -31,11 +31,11 @@ const full = 1;
 const first = 2;
 const last = 4;
 
-export function readLog(bytes: Uint8Array): LogFile {
+export function readLog(bytes: Uint8Array, start = 0): LogFile {
   const entries: Uint8Array[] = [];
   let fragments: Uint8Array[] | undefined;
-  let at = 0;
-  let end = 0;
+  let at = start;
+  let end = start;
   while (at < bytes.length) {
     const blockEnd = Math.min(bytes.length, at - (at % blockLength) + blockLength);
     if (blockEnd - at < headerLength) {
@@ -64,6 +64,17 @@ export function readLog(bytes: Uint8Array): LogFile {
   return { state: fragments === undefined ? 'whole' : 'torn', end, entries };
 }
 
+/** Returns every intact entry, including those after an unreadable one. */
+export function readableEntries(bytes: Uint8Array): readonly Uint8Array[] {
+  const parts: LogFile[] = [];
+  for (let at: number | undefined = 0; at !== undefined; ) {
+    const part = readLog(bytes, at);
+    parts.push(part);
+    at = fragmentAfter(bytes, part.end);
+  }
+  return parts.flatMap(({ entries }) => entries);
+}
+
 /** Returns LevelDB's masked CRC. Masking (a rotation and an offset) keeps the CRC effective on data with embedded checksums. */
 export function maskedCrc32c(bytes: Uint8Array, from: number, to: number): number {
   const crc = crc32c(bytes.subarray(from, to));
@@ -80,17 +91,20 @@ function fragmentEnd(bytes: Uint8Array, at: number, blockEnd: number): number | 
   return maskedCrc32c(bytes, at + 6, payloadEnd) === stored ? payloadEnd : undefined;
 }
 
-/**
- * Classifies a log that has a bad fragment at `at`. The log is torn if no intact fragment follows. This function checks every later
- * offset for an intact fragment, because the bad fragment's length field may be corrupt.
- */
+/** Classifies a log that has a bad fragment at `at`. The log is torn if no intact fragment follows. */
 function brokenState(bytes: Uint8Array, at: number): 'torn' | 'holed' | 'corrupt' {
+  const next = fragmentAfter(bytes, at);
+  if (next === undefined) return 'torn';
+  return hasHole(bytes, at, next) ? 'holed' : 'corrupt';
+}
+
+/** Finds the next intact fragment. It checks every offset, because the length field of the fragment at `at` may be corrupt. */
+function fragmentAfter(bytes: Uint8Array, at: number): number | undefined {
   for (let probe = at + 1; probe + headerLength <= bytes.length; probe++) {
     const blockEnd = Math.min(bytes.length, probe - (probe % blockLength) + blockLength);
-    if (blockEnd - probe >= headerLength && fragmentEnd(bytes, probe, blockEnd) !== undefined)
-      return hasHole(bytes, at, probe) ? 'holed' : 'corrupt';
+    if (blockEnd - probe >= headerLength && fragmentEnd(bytes, probe, blockEnd) !== undefined) return probe;
   }
-  return 'torn';
+  return undefined;
 }
 
 /**
@@ -116,6 +130,19 @@ export class Reader {
     return this.#at >= this.#bytes.length;
   }
 
+  get position(): number {
+    return this.#at;
+  }
+
+  get left(): number {
+    return this.#bytes.length - this.#at;
+  }
+
+  /** Reads a length and that many bytes. */
+  field(): Uint8Array {
+    return this.take(this.varint() ?? 0);
+  }
+
   take(length: number): Uint8Array {
     this.#at += length;
     return this.#bytes.subarray(this.#at - length, this.#at);
@@ -123,7 +150,7 @@ export class Reader {
 
   varint(): number | undefined {
     let value = 0;
-    for (let factor = 1; factor < 2 ** 49; factor *= 128) {
+    for (let factor = 1; factor < 2 ** 64; factor *= 128) {
       const byte = this.#bytes[this.#at++];
       if (byte === undefined) return undefined;
       value += (byte & 127) * factor;

@@ -5,15 +5,23 @@
  */
 
 import { crc32 } from '../../../env/crc32.ts';
+import { flippedBitOf } from '../../flipped-bit.ts';
 
-export type FoundEntries =
-  /** `torn` means that an incomplete or unreadable entry may follow these. `end` is the number of the page after them. */
-  | { readonly kind: 'whole' | 'torn'; readonly entries: readonly Uint8Array[]; readonly end: number }
-  | { readonly kind: 'corrupt' };
+export interface FoundEntries {
+  /** `torn` means that a crash may have interrupted the next entry, and `corrupt` that an acknowledged entry may be missing. */
+  readonly kind: 'whole' | 'torn' | 'corrupt';
+  readonly entries: readonly Uint8Array[];
+  /** The number of the page after the entries. */
+  readonly end: number;
+}
+
+export interface LoggedEntry extends LogPosition {
+  readonly packed: Uint8Array;
+}
 
 export interface LogPosition {
   readonly page: number;
-  /** The number of times that the log has been attached in this run. Empty pages have 0. */
+  /** Increases whenever the log is attached. Empty pages have 0. */
   readonly attachment: number;
 }
 
@@ -30,6 +38,8 @@ export const pageBytes = 4_096;
 export const pageNumberBytes = 6;
 /** The offsets of the fields that follow the checksum. */
 const at = { number: 4, attachment: 10, index: 16, count: 17, length: 18, payload: 20 } as const;
+/** A disk writes this many bytes atomically. */
+const sectorBytes = 512;
 const payloadBytesMax = pageBytes - at.payload;
 
 export function pagesFor(entryBytes: number): number {
@@ -68,35 +78,90 @@ export function findEntries(
   { page: first, attachment }: LogPosition,
   { slots, entryPagesMax }: { readonly slots: number; readonly entryPagesMax: number },
 ): FoundEntries {
-  if (file.length !== slots * pageBytes) return { kind: 'corrupt' };
   const entries: Uint8Array[] = [];
   let parts: Uint8Array[] = [];
   let start = first;
+  const found = (kind: FoundEntries['kind']): FoundEntries => ({ kind, entries, end: start });
   let isTorn = false;
+  let isCorrupt = false;
   let hasEnded = false;
   for (let number = first; number < first + slots; number++) {
+    const bytes = file.subarray((number % slots) * pageBytes).subarray(0, pageBytes);
     const page = decodePage(file.subarray((number % slots) * pageBytes));
     if (page === undefined || page.number < number) {
-      // A slot that this pass hasn't reached holds the page of the previous pass.
-      if (page?.number === number - slots) hasEnded = true;
-      else isTorn = true;
+      // No acknowledged entry follows a page of the previous pass, so unreadable pages after it don't matter.
+      if (hasEnded) continue;
+      const state = stateOf(bytes, page, number - slots);
+      hasEnded = state === 'old';
+      isTorn ||= !hasEnded;
+      isCorrupt ||= state === 'corrupt';
       // A crash can't explain an unreadable end that is longer than an entry.
-      if (!hasEnded && number - start >= entryPagesMax) return { kind: 'corrupt' };
+      if (!hasEnded && number - start >= entryPagesMax) return found('corrupt');
       continue;
     }
-    if (page.number > number || page.start !== start) return { kind: 'corrupt' };
+    if (page.number > number || page.start !== start) return found('corrupt');
     // The file is newer than the position, and lacks the batches that bypassed the log in between.
-    if (page.attachment !== attachment) return { kind: 'corrupt' };
+    if (page.attachment !== attachment) return found('corrupt');
     parts.push(page.payload);
     if (!page.isLast || parts.length <= number - start) continue;
     entries.push(new Uint8Array(Buffer.concat(parts)));
     parts = [];
     start = number + 1;
   }
-  return { kind: isTorn || parts.length > 0 ? 'torn' : 'whole', entries, end: start };
+  if (isCorrupt || file.length !== slots * pageBytes) return found('corrupt');
+  return found(isTorn || parts.length > 0 ? 'torn' : 'whole');
+}
+
+/** Returns every intact entry of the file in order, whether or not it needs a replay. */
+export function loggedEntries(file: Buffer): readonly LoggedEntry[] {
+  const pages = [...Map.groupBy(intactPages(file), ({ start }) => start)].sort(([a], [b]) => a - b);
+  return pages.flatMap(([start, parts]) => {
+    const last = parts.find(({ isLast }) => isLast);
+    if (last === undefined || last.attachment === 0 || parts.length <= last.number - start) return [];
+    const payloads = parts.sort((a, b) => a.number - b.number).map(({ payload }) => payload);
+    return { page: start, attachment: last.attachment, packed: new Uint8Array(Buffer.concat(payloads)) };
+  });
+}
+
+export function newestAttachment(file: Buffer): number {
+  return Math.max(0, ...intactPages(file).map(({ attachment }) => attachment));
+}
+
+function intactPages(file: Buffer): Page[] {
+  const slots = Array.from({ length: Math.floor(file.length / pageBytes) }, (_, slot) => slot);
+  return slots.flatMap((slot) => decodePage(file.subarray(slot * pageBytes)) ?? []);
+}
+
+/** Classifies a slot that lacks the expected page. `old` is the number of the previous pass's page, which a write replaces sector by sector. */
+function stateOf(bytes: Buffer, page: Page | undefined, old: number): 'old' | 'torn' | 'corrupt' {
+  if (page !== undefined) return page.number === old ? 'old' : 'corrupt';
+  if (bytes.length < pageBytes || bytes.every((byte) => byte === 0)) return 'corrupt';
+  const original = beforeFlippedBit(bytes);
+  if (original !== undefined) return original.number === old ? 'old' : 'corrupt';
+  return bytes.readUIntBE(at.number, pageNumberBytes) === old ? 'old' : 'torn';
+}
+
+/** Returns the page that differs in one bit of the first sector. In a later sector, a torn write could make the same difference. */
+function beforeFlippedBit(bytes: Buffer): Page | undefined {
+  const end = Math.min(pageBytes, at.payload + bytes.readUInt16BE(at.length));
+  const difference = crc32(bytes.subarray(at.number, end)) ^ bytes.readUInt32BE(0);
+  const covered = flippedBitOf(difference, end - at.number);
+  const bitsAt = (offset: number, length: number): number[] =>
+    Array.from({ length: 8 * length }, (_, bit) => 8 * offset + bit);
+  const bits = [...bitsAt(0, at.number), ...bitsAt(at.length, 2)];
+  if (covered !== undefined && covered < 8 * (sectorBytes - at.number)) bits.push(8 * at.number + covered);
+  const copy = Buffer.from(bytes);
+  for (const bit of bits) {
+    copy[bit >> 3] = (bytes[bit >> 3] as number) ^ (1 << (bit & 7));
+    const page = decodePage(copy);
+    if (page !== undefined) return page;
+    copy[bit >> 3] = bytes[bit >> 3] as number;
+  }
+  return undefined;
 }
 
 function decodePage(bytes: Buffer): Page | undefined {
+  if (bytes.length < pageBytes) return undefined;
   const end = at.payload + bytes.readUInt16BE(at.length);
   if (end > pageBytes || crc32(bytes.subarray(at.number, end)) !== bytes.readUInt32BE(0)) return undefined;
   const number = bytes.readUIntBE(at.number, pageNumberBytes);

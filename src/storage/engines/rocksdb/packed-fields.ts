@@ -16,6 +16,14 @@ export function packedBytes(operations: readonly EngineOperation[]): number {
   return bytes;
 }
 
+/** Unpacks the operations of `FieldWriter.addOperations`, which must fill their buffer. A delete has no value. */
+export function entriesOfFields(packed: Uint8Array): { key: Uint8Array; value: Uint8Array | undefined }[] {
+  const entries = [];
+  for (const reader = new FieldReader(packed.buffer); !reader.atEnd; )
+    entries.push({ key: reader.take(), value: reader.takeOptional() });
+  return entries;
+}
+
 export class FieldWriter {
   readonly #allocate: (bytes: number) => ArrayBufferLike;
   #bytes: Uint8Array = new Uint8Array(0);

@@ -15,6 +15,13 @@ export type EntryVisitor = (entry: Found, at: number) => void;
 /** A new iterator costs as much as reading this many entries. The binding can't move an existing one. */
 const entriesPerSeek = 8;
 
+/** The front log's other entries are gone before a cursor can reach them, but the number of its last attachment stays. */
+const hiddenKey = Buffer.from('\0format\0\0\0');
+
+function isHidden(key: Uint8Array): boolean {
+  return key[0] === 0 && hiddenKey.equals(key);
+}
+
 export class Cursor {
   readonly #database: RocksDatabase;
   readonly #snapshot: Transaction | undefined;
@@ -47,6 +54,7 @@ export class Cursor {
     this.#iterator ??= this.#seek();
     const next = this.#iterator.next();
     if (next.done === true) this.#at = this.#ranges.length;
+    else if (isHidden(next.value.key)) return;
     else if (this.#ranges.length === 1 || this.#advanceTo(next.value.key)) visit(next.value, this.#at);
     else if (++this.#skipped >= entriesPerSeek) this.#closeIterator();
   }

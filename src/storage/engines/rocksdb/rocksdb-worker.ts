@@ -12,6 +12,7 @@ import { FieldReader, FieldWriter } from './packed-fields.ts';
 import { type DatabaseSettings, openDatabase } from './rocksdb-binding.ts';
 import { Cursor, type EntryVisitor } from './rocksdb-cursor.ts';
 import type { CursorStart, Page, ThreadCall, ThreadReply, ThreadRequest } from './storage-thread.ts';
+import { LogRecorder } from './sync-record.ts';
 
 type Call<Kind> = Extract<ThreadCall, { readonly kind: Kind }>;
 
@@ -23,6 +24,7 @@ const noValue = new Uint8Array(0);
 const { clock, timers } = systemEnv();
 const port = parentPort as MessagePort;
 const database = openDatabase(workerData as DatabaseSettings);
+const recorder = new LogRecorder((workerData as DatabaseSettings).folder);
 const cursors = new Map<number, Cursor>();
 const turns = new Semaphore(1);
 const fields = new FieldWriter();
@@ -59,12 +61,28 @@ async function handle(call: ThreadCall): Promise<Page | undefined> {
     case 'release':
       release(call.cursor);
       return;
+    case 'reopen':
+      reopen(call.outcome);
+      return;
     case 'close':
       await turns.run(async () => {
         for (const cursor of cursors.keys()) release(cursor);
+        recorder.close();
         database.close();
       });
       return;
+  }
+}
+
+function reopen(outcome: Int32Array): void {
+  try {
+    database.close();
+    database.open();
+    recorder.forgetLogs();
+    Atomics.store(outcome, 0, 1);
+  } finally {
+    Atomics.compareExchange(outcome, 0, 0, 2);
+    Atomics.notify(outcome, 0);
   }
 }
 
@@ -72,7 +90,10 @@ async function write(buffer: ArrayBufferLike, length: number, sync: boolean): Pr
   if (writeFailure !== undefined) throw writeFailure;
   try {
     commit(buffer, length);
-    if (sync) await syncLog();
+    if (!sync) return;
+    const lengths = recorder.measure(database.getDBIntProperty('rocksdb.current-super-version-number'));
+    await syncLog();
+    recorder.record(lengths);
   } catch (error) {
     writeFailure = error as Error;
     throw error;

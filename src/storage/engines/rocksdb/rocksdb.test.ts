@@ -131,6 +131,7 @@ describe('RocksDB', { tags: 'slow' }, () => {
     ['a missing table', (files) => remove(files, '.sst')],
     ['a missing CURRENT file', (files) => remove(files, 'CURRENT')],
     ['a flipped bit in the middle of the log', (files) => flip(files, '.log', 0.5)],
+    ['a flipped bit at the end of the log', (files) => flip(files, '.log', 1)],
     ['a flipped bit in the middle of the manifest', (files) => flip(files, 'MANIFEST', 0.5)],
     ['a flipped bit in a table of a small store', (files) => flip(files, '.sst', 0.1)],
   ])('refuses to open with %s', async (_, damage) => {
@@ -149,17 +150,18 @@ describe('RocksDB', { tags: 'slow' }, () => {
   test('reports a torn log, and needs no options file', async () => {
     const files = await killedStore();
     flip(files, '.log', 1);
+    remove(files, '.synced');
     remove(files, 'OPTIONS');
     const engine = await open(temporaryStore(files));
     expect([engine.tailDropped, text(engine.get(bytes('logged')))]).toEqual([true, '6']);
   });
 
   test('a large store serves before the scrubber finds a corrupt block and stops it', async () => {
-    const files = new Map(readStoreFiles(await closedStore(batch(70_000))));
+    const files = new Map(readStoreFiles(await closedStore(batch(12_000, 1_900))));
     flip(files, '.sst', 0.85);
     const engine = await open(temporaryStore(files), { timers: systemEnv().timers });
     expect(engine.get(bytes('key-100000'))).toBeDefined();
-    expect(engine.indexBytes?.()).toBeGreaterThan(70_000);
+    expect(engine.indexBytes?.()).toBeGreaterThan(12_000);
     expect(await engine.failed).toMatchObject({ code: 'damaged' });
     await expect(engine.write(batch(1), { sync: true })).rejects.toMatchObject({ code: 'damaged' });
   });

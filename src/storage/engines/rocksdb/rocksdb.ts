@@ -9,9 +9,7 @@ import { join } from 'node:path';
 import type { BackgroundError, RocksDatabase } from '@harperfast/rocksdb-js';
 import { planStorageDescriptors } from '../../../config/descriptor-budget.ts';
 import { copyBytes } from '../../../core/byte-slab.ts';
-import { frontLogFormat } from '../../../core/format-numbers.ts';
 import { Semaphore } from '../../../env/async.ts';
-import { crc32 } from '../../../env/crc32.ts';
 import { descriptorLimit } from '../../../env/descriptor-limit.ts';
 import { systemEnv } from '../../../env/system-env.ts';
 import { directorySizeBytes, syncDirectory } from '../../data-directory/directories.ts';
@@ -29,22 +27,22 @@ import {
   type StorageEngine,
   type TableCompaction,
 } from '../../engine.ts';
-import { number64 } from '../../number64.ts';
 import { measureShare } from '../../shared-disk.ts';
-import { put } from '../../stores/identity-format.ts';
 import { type LargeValueOptions, withLargeValues } from '../../value-files/large-value-engine.ts';
 import { corruptError, engineError, FailStop, withoutPath } from '../engine-failure.ts';
 import { BatchedReads, pooledCompaction } from '../pooled-read.ts';
 import { FrontLog } from './front-log.ts';
 import { blobBytesMin, isLargeValue } from './large-values.ts';
-import { checkLiveTables } from './live-tables.ts';
 import { DiskLogFile } from './log-file.ts';
 import { pageBytes } from './log-pages.ts';
+import { ManifestRenewal } from './manifest-renewal.ts';
 import { FieldReader } from './packed-fields.ts';
 import { boundOf, type DatabaseSettings, isInMemory, openDatabase } from './rocksdb-binding.ts';
 import { checkRocksFiles } from './rocksdb-check.ts';
+import { frontLogName, logFormat } from './rocksdb-files.ts';
 import { StepwiseCompaction } from './stepwise-compaction.ts';
 import { type CursorAction, type Page, StorageThread } from './storage-thread.ts';
+import { FrontRecorder } from './sync-record.ts';
 import { SyncedReads } from './synced-reads.ts';
 import { TableScrubber } from './table-scrubber.ts';
 
@@ -54,13 +52,12 @@ type Entry = readonly [Uint8Array, Uint8Array];
 /** RocksDB allocates the disk space of a whole write buffer for each log, so a tiny disk needs a small buffer. */
 const writeBufferDiskShareMax = 1 / 64;
 const firstPageEntries = 256;
-/** The number of slots is part of the storage format. */
-const logLimits = { slots: 256, entryPagesMax: 16, streakMin: 8 } as const;
 
 /** Verifies and opens the RocksDB database in `path`/rocksdb, along with its value files. Throws EngineError. */
 export async function openRocksEngine(
   options: RocksOptions,
   large?: Pick<LargeValueOptions, 'valueBytesMin' | 'fileBytesMax'>,
+  manifestBytesMin?: number,
 ): Promise<StorageEngine> {
   const folder = join(options.path, 'rocksdb');
   const valueFolder = join(folder, 'values');
@@ -70,16 +67,16 @@ export async function openRocksEngine(
   try {
     makeDirectory(valueFolder);
     await syncDirectory(options.path);
-    const { tailDropped } = await checkRocksFiles(folder);
+    const { tailDropped, isRolledBack } = await checkRocksFiles(folder, options);
     const mark = await readDirectoryMark(options.path);
     const settings = await settingsOf(folder, options);
     thread = await StorageThread.start(settings);
     const database = openDatabase(settings);
     rocks = new RocksEngine({ database, thread, lock, folder, mark, tailDropped });
-    checkLiveTables(database, folder);
-    await rocks.recover();
+    await rocks.recover(isRolledBack);
     if (options.timers !== undefined) rocks.enableStepwiseCompaction(options.timers, options.diskStores);
-    if (options.integrityCheck !== 'quick') await rocks.scrub(options.timers);
+    if (options.timers !== undefined) rocks.renewManifests(options.timers, manifestBytesMin);
+    if (options.integrityCheck !== 'quick') rocks.scrub(options.timers);
     return await withLargeValues(rocks, {
       folder: valueFolder,
       valueBytesMin: blobBytesMin,
@@ -125,6 +122,7 @@ class RocksEngine implements StorageEngine {
   readonly mark: DirectoryMark;
   tailDropped: boolean;
   readonly #log: FrontLog;
+  readonly #recorder: FrontRecorder;
   readonly #database: RocksDatabase;
   readonly #reads: SyncedReads;
   readonly #thread: StorageThread;
@@ -137,6 +135,8 @@ class RocksEngine implements StorageEngine {
   readonly #failure = Promise.withResolvers<EngineError>();
   compaction: TableCompaction | undefined;
   #scrubber: TableScrubber | undefined;
+  #renewal: ManifestRenewal | undefined;
+  #cursors = 0;
 
   constructor(parts: RocksParts) {
     this.mark = parts.mark;
@@ -147,9 +147,16 @@ class RocksEngine implements StorageEngine {
     this.#lock = parts.lock;
     this.#folder = parts.folder;
     this.#state = new FailStop(parts.folder);
+    const { timers, random } = systemEnv();
+    const onWriteError = (cause: unknown): void => void this.#fail(cause, 'writing to');
+    this.#recorder = new FrontRecorder(parts.folder, {
+      timers,
+      position: () => this.#log.end,
+      onError: onWriteError,
+    });
     this.#log = new FrontLog(
       {
-        file: new DiskLogFile(join(parts.folder, 'front-log')),
+        file: new DiskLogFile(join(parts.folder, frontLogName)),
         database: {
           get: (key) => {
             const value = this.#reads.get(key);
@@ -161,35 +168,35 @@ class RocksEngine implements StorageEngine {
             await this.#thread.apply(packed, sync);
           },
         },
-        onError: (cause) => this.#fail(cause, 'writing to'),
+        onError: onWriteError,
+        onAppended: this.#recorder.moved,
       },
-      {
-        ...logLimits,
-        fence: put(crc32, 'format', number64(frontLogFormat)),
-        firstPage: logLimits.slots + (systemEnv().random.id53() % 2 ** 46),
-      },
+      { ...logFormat, streakMin: 8, firstPage: logFormat.slots + (random.id53() % 2 ** 46) },
     );
-    // After a failed flush, RocksDB keeps a stalled write waiting instead of failing it.
+    this.#watchErrors();
+    void parts.thread.ended.then(onWriteError);
+  }
+
+  /** After a failed flush, RocksDB keeps a stalled write waiting instead of failing it. */
+  #watchErrors(): void {
     const onError = (error: BackgroundError | null): void => {
       if (error?.writesDisabled === true) this.#fail(error, 'writing to');
     };
-    parts.database.on('error', onError);
-    onError(parts.database.getLastError());
-    void parts.thread.ended.then((cause) => this.#fail(cause, 'writing to'));
+    this.#database.on('error', onError);
+    onError(this.#database.getLastError());
   }
 
   get failed(): Promise<EngineError> {
     return this.#failure.promise;
   }
 
-  async recover(): Promise<void> {
-    if ((await this.#log.recover()).tailDropped) this.tailDropped = true;
+  async recover(acceptsLoss: boolean): Promise<void> {
+    if ((await this.#log.recover(acceptsLoss)).tailDropped) this.tailDropped = true;
   }
 
-  /** Verifies the first tables now, and the rest in the background. From now on, any corrupt block stops the engine. */
-  async scrub(timers: RocksOptions['timers']): Promise<void> {
+  /** Verifies the tables in the background. From now on, any corrupt block stops the engine. */
+  scrub(timers: RocksOptions['timers']): void {
     this.#scrubber = new TableScrubber(this.#thread);
-    await this.#scrubber.verifyFirst();
     if (timers !== undefined) this.#scrubber.start(timers, (cause) => this.#fail(cause, 'verifying'));
   }
 
@@ -270,6 +277,41 @@ class RocksEngine implements StorageEngine {
     });
   }
 
+  renewManifests(timers: NonNullable<RocksOptions['timers']>, bytesMin: number | undefined): void {
+    const onError = (cause: unknown): void => void this.#fail(cause, 'reopening');
+    const reopen = (isQuiet: () => boolean): Promise<boolean> => this.#reopen(isQuiet);
+    this.#renewal = new ManifestRenewal(
+      { folder: this.#folder, database: this.#database, reopen, onError },
+      bytesMin,
+    );
+    this.#renewal.start(timers);
+  }
+
+  async #reopen(isQuiet: () => boolean): Promise<boolean> {
+    const database = this.#database;
+    let isReopened = false;
+    const reopen = async (): Promise<void> => {
+      await database.flush({ allowWriteStall: true });
+      await this.#releaseSnapshot();
+      if (this.#cursors > 0 || !this.#prefetches.isIdle || !isQuiet()) return;
+      database.close();
+      await this.#thread.reopen(() => {
+        database.open();
+        this.#watchErrors();
+      });
+      isReopened = true;
+    };
+    if (this.#cursors > 0) return false;
+    await pooledCompaction(() =>
+      this.#compact(async () => {
+        // Writes continue during this flush, so they wait only for a small one.
+        await database.flush({ allowWriteStall: true });
+        await this.#log.alone(reopen);
+      }),
+    );
+    return isReopened;
+  }
+
   #compact(run: () => Promise<void>): Promise<void> {
     const compact = async (): Promise<void> => {
       this.#state.check();
@@ -309,6 +351,7 @@ class RocksEngine implements StorageEngine {
 
   async *#cursor(action: CursorAction, ranges: readonly KeyRange[], expected?: number): AsyncIterable<Page> {
     const pages = this.#thread.pages(action, ranges, expected);
+    this.#cursors++;
     try {
       let next = await this.#log.withSnapshot(ranges, () => pages.next());
       for (; next.done !== true; next = await pages.next()) {
@@ -317,6 +360,7 @@ class RocksEngine implements StorageEngine {
       }
     } finally {
       await pages.return();
+      this.#cursors--;
     }
   }
 
@@ -328,7 +372,7 @@ class RocksEngine implements StorageEngine {
   async sizeBytes(): Promise<number> {
     this.#state.check();
     // The front log has a fixed size, which says nothing about the data.
-    return Math.max(0, (await directorySizeBytes(this.#folder)) - logLimits.slots * pageBytes);
+    return Math.max(0, (await directorySizeBytes(this.#folder)) - logFormat.slots * pageBytes);
   }
 
   flush(): Promise<void> {
@@ -338,11 +382,12 @@ class RocksEngine implements StorageEngine {
   async close(): Promise<void> {
     if (!this.#state.close()) return;
     this.#scrubber?.stop();
+    this.#renewal?.stop();
     try {
       try {
         await this.#log.close();
       } finally {
-        await this.#closeDatabase();
+        await this.#recorder.close().finally(() => this.#closeDatabase());
       }
     } catch (cause) {
       throw rocksError(cause, 'closing', this.#folder);

@@ -47,7 +47,9 @@ export type ThreadCall =
       readonly action: CursorAction;
       readonly entriesMax: number;
     }
-  | { readonly kind: 'release'; readonly cursor: number };
+  | { readonly kind: 'release'; readonly cursor: number }
+  /** The thread sets `outcome` to 1 on success, and to 2 on failure. */
+  | { readonly kind: 'reopen'; readonly outcome: Int32Array };
 
 export interface ThreadRequest {
   readonly id: number;
@@ -63,6 +65,8 @@ export interface ThreadReply {
 /** A source file in a checkout, or a bundle entry point in the published package. */
 const program = new URL(`rocksdb-worker${extname(import.meta.url)}`, import.meta.url);
 const pageEntriesMax = 1_024;
+/** The main thread can't handle signals or timers while it waits. */
+const reopenMsMax = 30_000;
 
 export class StorageThread {
   readonly #worker: Worker;
@@ -133,6 +137,18 @@ export class StorageThread {
       // A release fails only if the database is closed, which releases every cursor.
       if (!isDone) this.#call({ kind: 'release', cursor }).catch(() => undefined);
     }
+  }
+
+  /**
+   * Closes and opens the database, and then calls `onOpen`. It blocks until then, so that no get finds the database closed. No other
+   * handle may be open, and no call in flight.
+   */
+  async reopen(onOpen: () => void): Promise<void> {
+    const outcome = new Int32Array(new SharedArrayBuffer(4));
+    const reply = this.#call({ kind: 'reopen', outcome });
+    if (this.#ended === undefined && Atomics.wait(outcome, 0, 0, reopenMsMax) === 'timed-out')
+      this.#end(new Error('the disk did not respond while the database was being reopened'));
+    await Promise.all([reply, (async () => Atomics.load(outcome, 0) === 1 && onOpen())()]);
   }
 
   /** Closes the database and ends the thread. No write may be in flight. */

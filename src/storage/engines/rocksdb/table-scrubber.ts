@@ -16,8 +16,6 @@ const sliceEntries = 200;
 /** A new cursor must seek in every level, and an old one keeps obsolete tables on disk. Each one lasts for about a second. */
 const cursorEntries = 5_000;
 const passIntervalMs = 24 * 60 * 60 * 1000;
-/** A store with up to this many entries is verified in full before it opens. */
-const startupEntries = 50_000;
 const firstKey = new Uint8Array(0);
 
 export class TableScrubber {
@@ -36,12 +34,6 @@ export class TableScrubber {
     this.#thread = thread;
   }
 
-  /** Verifies the first entries without a pause. Rejects if one is unreadable. */
-  async verifyFirst(): Promise<void> {
-    await this.#verify(startupEntries);
-    await this.#closeCursor();
-  }
-
   /** Releases the cursor, which keeps tables on disk, and opens no new one until `work` has finished. */
   whilePaused(work: () => Promise<void>): Promise<void> {
     return this.#turns.run(async () => {
@@ -50,7 +42,7 @@ export class TableScrubber {
     });
   }
 
-  /** Finishes the current pass in the background, and starts another one every day unless a pass is still running. */
+  /** Runs a pass in the background, and starts another one every day unless a pass is still running. */
   start(timers: Pick<Timers, 'every'>, onError: (cause: unknown) => void): void {
     const fail = (cause: unknown): void => {
       this.stop();

@@ -3,10 +3,12 @@
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { corruptError } from '../../engines/engine-failure.ts';
-import { Reader, readLog } from '../../engines/rocksdb/leveldb-log.ts';
-import { currentManifest, isNeverOpened } from '../../engines/rocksdb/rocksdb-check.ts';
-import { type LiveTable, liveFilesIn } from './leveldb-manifest.ts';
-import { compareVersions, type TableEntry, tableCorruption, tableEntries } from './leveldb-table.ts';
+import { compareVersions, entriesIn, type TableEntry } from '../../engines/rocksdb/key-versions.ts';
+import { readLog } from '../../engines/rocksdb/leveldb-log.ts';
+import { type LiveTable, liveFilesIn } from '../../engines/rocksdb/manifest.ts';
+import { isNeverOpened } from '../../engines/rocksdb/rocksdb-check.ts';
+import { currentManifest } from '../../engines/rocksdb/rocksdb-files.ts';
+import { tableCorruption, tableEntries } from './leveldb-table.ts';
 
 export interface LevelDbFiles {
   readonly tables: readonly LiveTable[];
@@ -16,15 +18,13 @@ export interface LevelDbFiles {
   readonly tailDropped: boolean;
 }
 
-/** A batch starts with its sequence number (8 bytes) and its number of operations (4 bytes). Format: leveldb db/write_batch.cc. */
-const batchHeaderLength = 12;
-const putTag = 1;
-
 /** Rejects with EngineError `damaged` if a file is missing, or if the manifest or a log is corrupt. */
 export async function readLevelDbFiles(folder: string): Promise<LevelDbFiles> {
   const names = new Set(await readdir(folder));
   if (await isNeverOpened(folder, names)) return { tables: [], logged: [], tailDropped: false };
-  const current = await currentManifest(folder, names);
+  const current = currentManifest(folder, names);
+  if (current === undefined)
+    throw corruptError(folder, 'CURRENT is missing or does not point to an existing manifest');
   const manifest = readLog(await readFile(join(folder, current)));
   const live = manifest.state === 'corrupt' ? undefined : liveFilesIn(manifest.entries);
   if (live === undefined) throw corruptError(folder, `${current} has unreadable entries`);
@@ -66,15 +66,4 @@ export async function readTable(folder: string, table: LiveTable): Promise<Itera
 
 function nameOf({ number }: LiveTable): string {
   return `${String(number).padStart(6, '0')}.ldb`;
-}
-
-/** Decodes a batch whose checksum has been verified. */
-function* entriesIn(batch: Uint8Array): Iterable<TableEntry> {
-  let sequence = Number(new DataView(batch.buffer, batch.byteOffset).getBigUint64(0, true));
-  const reader = new Reader(batch.subarray(batchHeaderLength));
-  const field = (): Uint8Array => reader.take(reader.varint() ?? 0);
-  while (!reader.atEnd) {
-    const isPut = reader.varint() === putTag;
-    yield { key: field(), sequence: sequence++, value: isPut ? field() : undefined };
-  }
 }

@@ -14,12 +14,12 @@ import { directorySizeBytes, pathExists } from '../../data-directory/directories
 import { type DirectoryLock, lockDirectory } from '../../data-directory/directory-lock.ts';
 import { EngineError, type KeyRange, type StorageEngine } from '../../engine.ts';
 import { engineError } from '../../engines/engine-failure.ts';
+import { compareVersions, type TableEntry } from '../../engines/rocksdb/key-versions.ts';
+import type { LiveTable } from '../../engines/rocksdb/manifest.ts';
 import { ValueFiles } from '../../value-files/value-files.ts';
 import { placeIn } from '../../value-files/value-place.ts';
 import { usesLevelDb } from '../library-switch.ts';
 import { type LevelDbFiles, readLevelDbFiles, readTable } from './leveldb-files.ts';
-import type { LiveTable } from './leveldb-manifest.ts';
-import { compareVersions, type TableEntry } from './leveldb-table.ts';
 
 type Entry = readonly [Uint8Array, Uint8Array];
 

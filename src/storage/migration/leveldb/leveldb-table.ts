@@ -4,20 +4,9 @@
  */
 
 import { assert } from '../../../core/assert.ts';
-import { compareBytes } from '../../../core/bytes.ts';
+import { type TableEntry, versionOf } from '../../engines/rocksdb/key-versions.ts';
 import { maskedCrc32c, Reader } from '../../engines/rocksdb/leveldb-log.ts';
 import { snappyDecode } from './snappy-decode.ts';
-
-/** Identifies one write to a key. Later writes have higher sequence numbers. */
-export interface KeyVersion {
-  readonly key: Uint8Array;
-  readonly sequence: number;
-}
-
-export interface TableEntry extends KeyVersion {
-  /** `undefined` for a deletion. */
-  readonly value: Uint8Array | undefined;
-}
 
 interface BlockHandle {
   readonly offset: number;
@@ -72,20 +61,6 @@ export function* tableEntries(bytes: Uint8Array): Generator<TableEntry, undefine
       previous = internalKey;
     }
   }
-}
-
-/** Decodes an internal key: the key, a type byte (1 for a put) and a 7-byte little-endian sequence number. */
-export function versionOf(internalKey: Uint8Array): KeyVersion {
-  const key = internalKey.subarray(0, -8);
-  let sequence = 0;
-  for (let at = internalKey.length - 1; at > key.length; at--)
-    sequence = sequence * 256 + (internalKey[at] as number);
-  return { key, sequence };
-}
-
-/** Sorts by key, and puts a key's newest version first. */
-export function compareVersions(a: KeyVersion, b: KeyVersion): number {
-  return compareBytes(a.key, b.key) || b.sequence - a.sequence;
 }
 
 function isIntact(bytes: Uint8Array, { offset, length }: BlockHandle): boolean {
