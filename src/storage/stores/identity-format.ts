@@ -10,6 +10,7 @@ import type { NodeId } from '../../core/identity.ts';
 import type { LayoutDecision } from '../../core/layout/written-layout.ts';
 import { shellWord } from '../../core/shell-words.ts';
 import type { EngineOperation, KeyRange, StorageEngine } from '../engine.ts';
+import { corruptionAdvice } from '../engines/engine-failure.ts';
 import { number64, readNumber64 } from '../number64.ts';
 import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
 import type { StoredEpochs } from './epoch-lease.ts';
@@ -162,7 +163,7 @@ export async function readIdentity(
     throw new IdentityError(
       'records-without-identity',
       `the data directory ${options.path} has records but no identity, so it is corrupt or was not created by ` +
-        'Kindred. Start the node with an empty data directory; it will rejoin as a new replica and be rebuilt from its peers',
+        `Kindred. ${corruptionAdvice}`,
     );
   }
   const corrupt = (name: IdentityName): never => {
@@ -295,8 +296,7 @@ function requireSame(
 export function corruptIdentity(name: IdentityName, options: IdentityOptions): IdentityError {
   return new IdentityError(
     'damaged',
-    `the identity of the store in ${options.path} is corrupt (${name} is missing or fails its checksum). Empty the data ` +
-      'directory and start the node; it will rejoin as a new replica and be rebuilt from its peers',
+    `the identity of the store in ${options.path} is corrupt (${name} is missing or fails its checksum). ${corruptionAdvice}`,
   );
 }
 
