@@ -6,6 +6,7 @@ import type { Coordination, ReplicaView } from '../coordinator/operation.ts';
 import type { Alarm } from '../core/alarm.ts';
 import { dotText, type VectorClock } from '../core/causality/clocks.ts';
 import { distinctVersions, hasLiveState, isLive, type VersionedRecord } from '../core/causality/record.ts';
+import { stateAt } from '../core/crdt/typed-state.ts';
 import { grouped, invalid, OperationError } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
@@ -182,8 +183,8 @@ function versionsOf(record: VersionedRecord, nowMicros: number, shown: ShownPart
     if (shown === 'nothing' && message.body?.$case === 'value') message.body.value = Value.create();
     return message;
   });
-  if (record.state !== undefined && hasLiveState(record, nowMicros))
-    versions.push(mergedVersion(record.state, omitData));
+  const state = stateAt(record.state, nowMicros);
+  if (state !== undefined) versions.push(mergedVersion(state, omitData));
   return versions;
 }
 

@@ -4,13 +4,12 @@ import {
   compareWritten,
   contextOf,
   distinctVersions,
-  hasLiveState,
   isLive,
   type Version,
   type VersionedRecord,
 } from '../core/causality/record.ts';
 import type { ContextTokens } from '../core/causality/record-codec.ts';
-import type { TypedState } from '../core/crdt/typed-state.ts';
+import { stateAt, type TypedState } from '../core/crdt/typed-state.ts';
 import { OperationError } from '../core/failure.ts';
 import { type GetResponse, GetResponse_State } from '../gen/kindred/v1/kv.ts';
 import { Value, type Version as WireVersion } from '../gen/kindred/v1/types.ts';
@@ -55,9 +54,9 @@ export type ReadState =
 export function readStateOf(record: VersionedRecord | undefined, nowMicros: number): ReadState {
   if (record === undefined) return absent;
   const versions = distinctVersions(record);
-  if (record.state !== undefined && hasLiveState(record, nowMicros)) {
+  const state = stateAt(record.state, nowMicros);
+  if (state !== undefined) {
     const live = versions.filter((version) => isLive(version, nowMicros));
-    const { state } = record;
     return live.length === 0 ? { kind: 'merged', state } : { kind: 'conflict', versions: live, state };
   }
   const first = versions[0];

@@ -31,6 +31,7 @@ import {
   responsesNeeded,
   type Strength,
 } from '../core/consistency-level.ts';
+import { nextExpiry } from '../core/crdt/typed-state.ts';
 import { invalid, OperationError } from '../core/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { matchesSum, type RequestSum } from '../core/request-sum.ts';
@@ -124,7 +125,7 @@ export const touch: ClientOperation<'touch'> = {
       }
       const old =
         state.kind === 'merged'
-          ? state.state.expiry
+          ? nextExpiry(state.state, nowMicros)
           : { setAt: expirySetAt(state.version), expiresAt: state.version.expiresAt };
       const oldEnd = old.expiresAt ?? Number.POSITIVE_INFINITY;
       if (isAboutToExpire(old, nowMicros)) {

@@ -109,6 +109,7 @@ export function clientServices(
         wholeExports: parts,
         foundingRecord: () => parts.store.identity.foundingRecord,
         confirmedTime,
+        version: parts.version,
         peerMessageBytesMax: () => linkLimits(config, layout.map).messageBytesMax,
       },
       config.timeouts,

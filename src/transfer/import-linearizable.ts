@@ -4,7 +4,8 @@
  */
 
 import { equalBytes } from '../core/bytes.ts';
-import { distinctVersions, hasLiveState, isLive, type VersionedRecord } from '../core/causality/record.ts';
+import { distinctVersions, isLive, type VersionedRecord } from '../core/causality/record.ts';
+import { stateAt } from '../core/crdt/typed-state.ts';
 import { invalid } from '../core/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { splitRecordKey } from '../core/layout/record-key.ts';
@@ -40,7 +41,7 @@ export type LinearizableImportResult = 'merged' | 'contained' | 'kept';
 export async function importLinearizable(asked: LinearizableImport): Promise<LinearizableImportResult> {
   const { record, nowMicros } = asked;
   const live = distinctVersions(record).filter((version) => isLive(version, nowMicros));
-  const state = hasLiveState(record, nowMicros) ? record.state : undefined;
+  const state = stateAt(record.state, nowMicros);
   if (live.length + (state === undefined ? 0 : 1) > 1)
     throw invalid(
       'versions',

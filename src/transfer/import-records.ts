@@ -33,6 +33,7 @@ import { confirmedError, namedKey, UnknownBucketError } from '../key-value/named
 import { fromClient, type OperationDependencies } from '../key-value/operation.ts';
 import { agreedMicros } from '../key-value/request-time.ts';
 import { forTransfer, storedLimits } from '../key-value/stored-limits.ts';
+import type { ClusterVersion } from '../membership/cluster-version.ts';
 import { recordOfExport } from './exported-record.ts';
 import { GrowingBuffer } from './growing-buffer.ts';
 import { importLinearizable } from './import-linearizable.ts';
@@ -43,6 +44,7 @@ export interface ImportDependencies extends OperationDependencies {
   readonly admission: Admission;
   readonly revisions: Pick<RevisionAdvance, 'pass'>;
   readonly coordinator: Pick<Coordinator, 'import' | 'importBatch'>;
+  readonly version: Pick<ClusterVersion, 'isUpgraded'>;
   /** Returns the maximum size of a call to another node. */
   readonly peerMessageBytesMax: () => number;
 }
@@ -327,6 +329,12 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     if (rejection !== undefined) throw new OperationError(rejection);
     const { bucket, recordKey } = namedKey(message.key, this.#deps.buckets, storedLimits);
     const record = recordOfExport(message);
+    const isStored = bucket.conflictPolicy !== 'linearizable';
+    if (isStored && record.state?.lifetimes !== undefined && !this.#deps.version.isUpgraded)
+      throw invalid(
+        'versions',
+        'has a CRDT in a newer storage format than the cluster writes; upgrade and start every node, and then import it again',
+      );
     if (rights?.isCounted === true) rights.moved(bucketName, recordKey.length + bytesOf(record.versions));
     return { index, bucket, recordKey, record };
   }

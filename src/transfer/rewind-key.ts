@@ -5,10 +5,11 @@
 
 import { emptyClock, timeMicrosMax } from '../core/causality/clocks.ts';
 import { historyEntriesMax, historyOf } from '../core/causality/coordinated-rewind.ts';
-import { distinctVersions, hasLiveState, isLive, type VersionedRecord } from '../core/causality/record.ts';
+import { distinctVersions, isLive, type VersionedRecord } from '../core/causality/record.ts';
 import { isCounterInBounds } from '../core/causality/record-codec.ts';
 import type { RewindIntent } from '../core/causality/write-intent.ts';
 import { liveSizeOf } from '../core/crdt/fields.ts';
+import { stateAt } from '../core/crdt/typed-state.ts';
 import { invalid, OperationError, tooLarge } from '../core/failure.ts';
 import { keyTarget } from '../core/permission.ts';
 import { ForwardedRewind } from '../gen/kindred/peer/v1/peer.ts';
@@ -124,7 +125,7 @@ function intentOf(
   if (nowMicros < 0 || nowMicros > timeMicrosMax)
     throw invalid('time', 'must be between the years 1970 and 2112');
   const versions = saved.versions.some((one) => isLive(one, nowMicros)) ? distinctVersions(saved) : [];
-  const state = hasLiveState(saved, nowMicros) ? saved.state : undefined;
+  const state = stateAt(saved.state, nowMicros);
   if (state !== undefined && versions.length > 0)
     throw invalid('record', 'has both a CRDT and a plain value, which no write can create');
   if (versions.length > 1 && bucket.conflictPolicy !== 'siblings')

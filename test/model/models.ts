@@ -8,6 +8,7 @@ import { runHistoryModel } from './history-model.ts';
 import { type HistoryRules, plantedBugs as historyBugs, realRules as historyRules } from './history-rules.ts';
 import { type JournalBug, journalBugs } from './journal/journal-bugs.ts';
 import { runJournalModel } from './journal/journal-model.ts';
+import { type LifetimeBug, lifetimeBugs, runLifetimeModel } from './lifetime-model.ts';
 import { runRecordModel } from './record-model.ts';
 import { plantedBugs, type RecordRules, realRules } from './record-rules.ts';
 import { type RegionsBug, regionsBugs } from './regions/regions-bugs.ts';
@@ -35,6 +36,12 @@ export const models: Readonly<Record<string, Model>> = {
       const rules = bug === undefined ? realRules : (plantedBugs[bug] as RecordRules);
       return runRecordModel(seed, rules, trace)?.kind;
     },
+  },
+  lifetimes: {
+    about: 'one expiring CRDT through cuts and old records, using the real write and merge logic',
+    runs: 50_000,
+    bugs: Object.keys(lifetimeBugs),
+    play: (seed, bug, trace) => runLifetimeModel(seed, bug as LifetimeBug | undefined, trace),
   },
   history: {
     about: 'vector clock compaction while replicas crash and lose their disks',

@@ -12,7 +12,7 @@ import {
 } from '../../src/core/causality/clocks.ts';
 import type { Change } from '../../src/core/crdt/fields.ts';
 import {
-  deleteState,
+  deleteValue,
   isLiveState,
   mergeStates,
   type TypedState,
@@ -91,7 +91,7 @@ function written(
   if (kind === 'delete' && state !== undefined)
     return {
       clock: withDot(clock, dot),
-      state: deleteState(state, (seen) => covers(clock, seen), writtenAt),
+      state: deleteValue(state, (seen) => covers(clock, seen), writtenAt),
     };
   const update = { expiresAt, setsExpiry: isTouch, requestId: undefined, fingerprint: 0 };
   const write = { dot, writtenAt, hasSeen: () => true };

@@ -1,6 +1,7 @@
 /**
  * Resets a replicated value of every CRDT type while other replicas update it. Every update has its own TTL or none, replicas get records
- * late and in any order, and the clocks are skewed. The rule under test is in src/core/crdt/ended-lifetime.ts.
+ * late and in any order, and the clocks are skewed. The rules under test are in src/core/crdt/lifetime-changes.ts, and in
+ * ended-lifetime.ts for a cluster that isn't upgraded.
  */
 
 import { isDeepStrictEqual } from 'node:util';
@@ -55,6 +56,7 @@ class History {
       (number) => new CrdtReplica(number, random.between(-skewMax, skewMax), policy),
     );
     this.#changeOf = random.pick(changesOf);
+    if (random.percent(30)) for (const replica of this.#replicas) replica.isUpgraded = false;
   }
 
   /** Returns the first problem, if there is one. */
@@ -65,7 +67,7 @@ class History {
       for (const replica of this.#replicas) replica.take(this.#all());
       this.#now += 300_000;
       const [deleter, peer, stale] = this.#inRandomOrder();
-      const earliestEnd = this.#now + ttl;
+      const earliestEnd = deleter.isUpgraded ? this.#end() : this.#now + ttl;
       this.#delete(deleter, peer);
 
       // These updates reach the other replicas only after the deletion has.

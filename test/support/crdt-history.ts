@@ -189,9 +189,7 @@ function meaning(type: TypeName, known: ReadonlySet<Operation>, operation: Opera
   // An update that adds nothing doesn't create a value.
   if (addsNothing(change) && before === undefined)
     return { ...operation, change: { path, type: 'remove' }, seen: new Set() };
-  if ((type !== 'atLeast' && type !== 'atMost') || before === undefined) return operation;
-  const best = extreme(type, [(change as { change: bigint }).change, before]);
-  return { ...operation, change: { ...change, change: best } as Change };
+  return operation;
 }
 
 function notRemoved(known: ReadonlySet<Operation>): readonly Operation[] {

@@ -7,17 +7,17 @@
  */
 
 import { ByteMeter } from '../binary.ts';
-import {
-  type Change,
-  clearFields,
-  encodeFields,
-  type Fields,
-  isCounter,
-  isSameField,
-  valuesOf,
-} from '../crdt/fields.ts';
+import { type Change, clearFields, type Fields, isCounter, isSameField, valuesOf } from '../crdt/fields.ts';
+import { encodeLifetimes } from '../crdt/lifetimes.ts';
 import { StateWriter } from '../crdt/state-codec.ts';
-import { deleteState, mergeStates, type TypedState } from '../crdt/typed-state.ts';
+import {
+  deleteValue,
+  lifetimesOf,
+  mapFields,
+  mergeStates,
+  stateAt,
+  type TypedState,
+} from '../crdt/typed-state.ts';
 import {
   type Actor,
   coordinatingActor,
@@ -54,11 +54,13 @@ const deletion = { value: undefined, expiresAt: undefined };
  * the history is too large.
  */
 export function historyOf({ clock, versions, state }: VersionedRecord): History | undefined {
-  const fields = state?.fields ?? [];
+  const lifetimes = lifetimesOf(state);
   const dots = new DotCollector();
   for (const entry of clock) if (!isClosed(entry)) dots.dot(entry);
   for (const { dot } of versions) dots.dot(dot);
-  encodeFields(fields, dots);
+  encodeLifetimes(lifetimes, dots);
+  // The clock ends a named lifetime, but an update may still join the unnamed one.
+  const fields = lifetimes.find(({ name }) => name === undefined)?.fields ?? [];
   return dots.isTooLarge ? undefined : { clock: dots.clock, counters: clearFields(fields, [], () => true) };
 }
 
@@ -90,7 +92,7 @@ export function decideRewind(
   const state = withHistory(local, history);
   let record = withState(
     { clock: joinClocks(known, context.clock), versions: local?.versions ?? [] },
-    state && deleteState(isCrdt ? withoutCounters(state) : state, hasSeen, 0),
+    state && deleteValue(isCrdt ? withoutCounters(state) : state, hasSeen, 0),
   );
 
   const writes = intent.versions.length > 0 ? intent.versions : [deletion];
@@ -111,7 +113,7 @@ export function decideRewind(
     if (isLast) return history.counters.length > 0 ? { ...decision, isRemoval: false } : decision;
     record = decision.record;
   }
-  const racing = local?.state?.fields.filter(({ dots }) => !dots.every(hasSeen)) ?? [];
+  const racing = stateAt(local?.state, nowMicros)?.fields.filter(({ dots }) => !dots.every(hasSeen)) ?? [];
   const changes = withRacingChanges(intent, racing);
   return decideUpdate(record, { ...intent, kind: 'update', context, changes }, rules);
 }
@@ -121,17 +123,17 @@ function withHistory(
   { clock, counters }: History,
 ): TypedState | undefined {
   if (counters.length === 0) return local?.state;
-  const expiry = local?.state?.expiry ?? { isFirst: false, setAt: 0, expiresAt: undefined };
+  const unnamed = lifetimesOf(local?.state).find(({ name }) => name === undefined);
+  const expiry = unnamed?.expiry ?? { isFirst: false, setAt: 0, expiresAt: undefined };
   const saved = { fields: counters, changedAt: 0, expiry, updates: [] };
   return local?.state === undefined ? saved : mergeStates(local.state, saved, { a: local.clock, b: clock });
 }
 
 /** Removes even the counters that have changed since the read. `withRacingChanges` adds those changes again. */
 function withoutCounters(state: TypedState): TypedState {
-  const fields = state.fields.flatMap((field) =>
-    isCounter(field) ? clearFields([field], [], () => true) : field,
+  return mapFields(state, ({ fields }) =>
+    fields.flatMap((field) => (isCounter(field) ? clearFields([field], [], () => true) : field)),
   );
-  return { ...state, fields };
 }
 
 /** Adapts the saved changes to the fields that other clients have written since the read, so that those writes survive. */

@@ -2,19 +2,21 @@
 
 import { type Change, liveSizeOf, removesSeen } from '../crdt/fields.ts';
 import { withoutRemovedCounters } from '../crdt/removed-counters.ts';
-import { isExpiredState, updateState } from '../crdt/typed-state.ts';
+import { mapFields, stateAt, updateState } from '../crdt/typed-state.ts';
 import { matchesSum } from '../request-sum.ts';
-import { covers, type Dot, emptyClock, withDot } from './clocks.ts';
+import {
+  type Actor,
+  allWrites,
+  compareActors,
+  counterOf,
+  covers,
+  type Dot,
+  emptyClock,
+  withDot,
+} from './clocks.ts';
 import { latestWrittenAt, nextDot, withKnownEpochs } from './coordinated-write.ts';
 import { mustRead } from './read-first.ts';
-import {
-  contextCovers,
-  contextOf,
-  emptyContext,
-  hasLiveState,
-  isLive,
-  type VersionedRecord,
-} from './record.ts';
+import { contextCovers, contextOf, emptyContext, isLive, type VersionedRecord } from './record.ts';
 import { type FoundAttempt, findAttempt } from './request-memory.ts';
 import type {
   AppliedUpdate,
@@ -74,19 +76,23 @@ export function decideUpdate(
 
   const removes = changes.some(removesSeen);
   const isTouch = changes.length === 0;
-  const lives = hasLiveState(local, rules.nowMicros);
-  const startsOver = !isTouch && isExpiredState(state, rules.nowMicros);
+  const before = stateAt(state, rules.nowMicros);
+  // The value has expired or been deleted since the touch read it.
+  if (isTouch && before === undefined) return { kind: 'rejected', why: 'conflict' };
   const dot = nextDot(local, seen, rules.own);
   const writtenAt = rules.tick(latestWrittenAt(seen, local));
   const hasSeen = (change: Dot): boolean => context === undefined || contextCovers(seen, change);
-  // Drop old removed counters only before adding new ones, so that the latest removals have time to reach all replicas.
-  const isClearing = state !== undefined && !isTouch && (!lives || removes);
-  const start = isClearing
-    ? { ...state, fields: withoutRemovedCounters(state.fields, rules.membersMax) }
-    : state;
-  const next = updateState(start, intent, { dot, writtenAt, hasSeen }, rules.nowMicros);
-  const size = liveSizeOf(next.fields);
-  const grows = size > (startsOver ? 0 : liveSizeOf(state?.fields ?? []));
+  const mayForget = (actor: Actor): boolean =>
+    compareActors(actor, dot) === 0 || counterOf(known, actor) === allWrites;
+  const start =
+    state !== undefined && (before === undefined || removes)
+      ? mapFields(state, ({ fields }) => withoutRemovedCounters(fields, rules.membersMax, mayForget))
+      : state;
+  const isNamed = rules.isUpgraded === true || state?.lifetimes !== undefined;
+  const named = isNamed ? { hasQuorum: rules.peers === 'quorum', mayForget } : undefined;
+  const next = updateState(start, intent, { dot, writtenAt, hasSeen }, rules.nowMicros, named);
+  const size = liveSizeOf((stateAt(next, rules.nowMicros) ?? next).fields);
+  const grows = size > liveSizeOf(before?.fields ?? []);
   // Removals are always allowed.
   if (size > rules.membersMax && grows) return { kind: 'rejected', why: 'too-many-members' };
   // Any remaining plain versions are tombstones or have expired. A last-write-wins bucket must keep them, or the old value could

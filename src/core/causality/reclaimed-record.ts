@@ -3,13 +3,12 @@
  * and all replicas arrive at the same bytes on their own.
  *
  * Reclaiming doesn't change what a later merge reads, even if the other record has a touch. A touched plain version carries its value
- * and wins the merge (record.ts). A touched CRDT keeps its contents (`mergeReclaimed`), but it may lack some of this record's updates.
+ * and wins the merge (record.ts). A touched CRDT keeps its contents (`mergeLifetimes`), but it may lack some of this record's updates.
  * A version that has kept an expiry may get the touch of the one that it replaced, without a value. For those two, a quorum must therefore
  * confirm that there is no further touch.
  */
 
-import { exists } from '../crdt/fields.ts';
-import { reclaimedFields } from '../crdt/reclaimed-state.ts';
+import { reclaimState } from '../crdt/typed-state.ts';
 import { expires } from '../linearizable/expiry.ts';
 import {
   decodeLinearizableRecord,
@@ -43,7 +42,7 @@ export function reclaimedRecord(record: VersionedRecord): VersionedRecord | unde
   const { clock, versions, state } = record;
   const reclaimed = withState(
     { clock, versions: versions.map((version) => ({ ...version, value: undefined })) },
-    state?.fields.some(exists) ? { ...state, fields: reclaimedFields(state, clock) } : state,
+    state && reclaimState(state, clock),
   );
   const isWorthIt = state === undefined || encodedLength(record) - encodedLength(reclaimed) >= stateSavingMin;
   return isWorthIt ? reclaimed : undefined;

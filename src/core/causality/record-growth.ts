@@ -3,8 +3,8 @@
 import { ByteMeter } from '../binary.ts';
 import { encodeFields, sizeOf } from '../crdt/fields.ts';
 import { StateWriter } from '../crdt/state-codec.ts';
-import { isLiveState } from '../crdt/typed-state.ts';
-import { isLive, type VersionedRecord } from './record.ts';
+import { stateAt } from '../crdt/typed-state.ts';
+import { isLive, type VersionedRecord, withState } from './record.ts';
 
 /** The number of bytes by which an in-place change, such as a counter increment, may grow a record without counting as new data. */
 export const bytesInPlaceMax = 16;
@@ -29,7 +29,7 @@ export function growsLiveData(
 
 function livePart({ clock, versions, state }: VersionedRecord, nowMicros: number): VersionedRecord {
   const live = { clock, versions: versions.filter((version) => isLive(version, nowMicros)) };
-  return state !== undefined && isLiveState(state, nowMicros) ? { ...live, state } : live;
+  return withState(live, stateAt(state, nowMicros));
 }
 
 function valueBytes(record: VersionedRecord | undefined): number {

@@ -16,7 +16,7 @@
  */
 
 import { equalBytes } from '../bytes.ts';
-import { isLiveState, mergeStates, type TypedState } from '../crdt/typed-state.ts';
+import { isLiveState, lifetimesOf, mergeStates, type TypedState } from '../crdt/typed-state.ts';
 import type { ConflictPolicy } from '../layout/bucket.ts';
 import {
   type Actor,
@@ -162,7 +162,9 @@ export function mayHaveSameValue(a: Version, b: Version): boolean {
 
 export function hasExpiry(record: VersionedRecord | undefined): boolean {
   const { versions = [], state } = record ?? {};
-  return [...versions, state?.expiry].some((value) => value?.expiresAt !== undefined);
+  return [...versions, ...lifetimesOf(state).map(({ expiry }) => expiry)].some(
+    (value) => value?.expiresAt !== undefined,
+  );
 }
 
 export function hasLiveState(record: VersionedRecord | undefined, nowMicros: number): boolean {

@@ -28,6 +28,8 @@ export interface Write {
   readonly hasSeen: HasSeen;
   /** The count at which a new counter row starts (see removed-counters.ts). Defaults to 0. */
   readonly rowStart?: bigint;
+  /** True if no write is ever concurrent with this one, as in a linearizable bucket. */
+  readonly isSerial?: boolean;
 }
 
 export type HasSeen = (dot: Dot) => boolean;

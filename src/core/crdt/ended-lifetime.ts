@@ -1,5 +1,5 @@
 /**
- * A deletion ends the lifetime of a CRDT, even if a concurrent update keeps the value alive. The rule has two parts:
+ * A deletion ends an unnamed lifetime (unnamed-lifetime.ts), even if a concurrent update keeps the value alive. The rule has two parts:
  *
  * 1. The deletion gives the state a provisional expiry, which is the old TTL counted from the deletion. It applies to the updates of
  *    replicas that haven't seen the deletion yet, because the state doesn't record their TTLs.
@@ -13,17 +13,11 @@ import type { Actor } from '../causality/clocks.ts';
 import { noDots } from './dot-store.ts';
 import { exists, type Field, type Fields, isSameField, withField } from './fields.ts';
 import { gCounter, type Rows } from './g-counter.ts';
-import type { StateExpiry } from './state-expiry.ts';
+import type { Contents } from './state-expiry.ts';
 
 const noName = new Uint8Array(0);
 /** This path must not change. It sorts after the floor, which must be the first field with a name. */
 const emptyMarker: Field = { path: [noName, noName], type: 'countUp', dots: noDots, state: gCounter.empty };
-
-/** The parts of a `TypedState` that describe its lifetime. */
-interface Expiring {
-  readonly fields: Fields;
-  readonly expiry: StateExpiry;
-}
 
 export interface Ending {
   readonly actor: Actor;
@@ -33,7 +27,7 @@ export interface Ending {
 }
 
 /** Ends the lifetime of a live value. `fields` are the result of the deletion. */
-export function endLifetime({ fields, expiry }: Expiring, { actor, seenAt, nowMicros }: Ending): Expiring {
+export function endLifetime({ fields, expiry }: Contents, { actor, seenAt, nowMicros }: Ending): Contents {
   // The provisional expiry must lose to a later touch or creation that this replica has missed, so it doesn't use the current time.
   const setAt = Math.max(seenAt, expiry.setAt) + 1;
   const expiresAt = expiry.expiresAt && expiry.expiresAt + Math.max(0, nowMicros - expiry.setAt);
@@ -47,7 +41,7 @@ export function endLifetime({ fields, expiry }: Expiring, { actor, seenAt, nowMi
 }
 
 /** Returns true if the state's expiry is provisional, so the next update must set it. */
-export function hasEndedLifetime({ fields, expiry }: Expiring): boolean {
+export function hasEndedLifetime({ fields, expiry }: Contents): boolean {
   return (
     !expiry.isFirst &&
     markerOf(fields, isLifetimeMarker).some(({ counted }) => Number(counted) === expiry.setAt)

@@ -1,11 +1,9 @@
 /**
- * Maximum and minimum registers. A change replaces all the entries on its replica with a single entry, which
- * holds the maximum or minimum. A register therefore has several entries only after concurrent changes. If a
- * change is concurrent with the field's removal, the change may carry over the maximum or minimum from before
- * the removal.
+ * Maximum and minimum registers. A change replaces the entries that are no better than its number. The better ones keep their own dots,
+ * so a concurrent removal takes them away, and the register falls back to the numbers that the removal hasn't seen.
  */
 
-import type { Dot } from '../causality/clocks.ts';
+import { compareDots, type Dot, sameDot } from '../causality/clocks.ts';
 import type { Clocks, DataType, HasSeen, Write } from './data-type.ts';
 import { type DotStore, mergeDots, noDots, withoutSeen } from './dot-store.ts';
 import type { StateReader, StateWriter } from './state-codec.ts';
@@ -15,6 +13,9 @@ export interface Candidate extends Dot {
 }
 
 type Extremum = DataType<DotStore<Candidate>, bigint, bigint>;
+
+/** The number of better entries that a change keeps. A removal of all of them makes the register fall back to the latest number. */
+const betterMax = 7;
 
 export const maximum: Extremum = extremum((a, b) => a > b);
 export const minimum: Extremum = extremum((a, b) => a < b);
@@ -30,8 +31,15 @@ function extremum(isBetter: (a: bigint, b: bigint) => boolean): Extremum {
       return mergeDots(a, b, clocks, (x, y) => isBetter(x.value, y.value));
     },
 
-    change(candidates: DotStore<Candidate>, value: bigint, { dot }: Write): DotStore<Candidate> {
-      return [{ ...dot, value: bestOf(candidates, value) }];
+    change(candidates: DotStore<Candidate>, value: bigint, { dot, isSerial }: Write): DotStore<Candidate> {
+      if (isSerial === true) return [{ ...dot, value: bestOf(candidates, value) }];
+      const better = candidates.filter((candidate) => isBetter(candidate.value, value));
+      // One update may change the register twice.
+      if (better.some((candidate) => sameDot(candidate, dot))) return candidates;
+      const best = better.sort(
+        (a, b) => Number(isBetter(b.value, a.value)) - Number(isBetter(a.value, b.value)),
+      );
+      return [...best.slice(0, betterMax), { ...dot, value }].sort(compareDots);
     },
 
     clear(candidates: DotStore<Candidate>, hasSeen: HasSeen): DotStore<Candidate> {

@@ -112,6 +112,16 @@ export function changeFields(fields: Fields, change: Change, write: Write): Fiel
   return fields.toSpliced(at, before === found ? 1 : 0, changed);
 }
 
+/** Applies only what the change removes, and creates no field. */
+export function undoFields(fields: Fields, change: Change, write: Write): Fields {
+  if (change.type === 'remove') return clearFields(fields, change.path, write.hasSeen);
+  const at = positionOf(fields, change);
+  const found = fields[at];
+  if (!removesSeen(change) || found === undefined || !isSameField(found, change)) return fields;
+  const removal = change.type === 'set' ? { add: [], remove: change.change.remove } : change.change;
+  return fields.with(at, { ...found, state: typeOf(found).change(found.state, removal, write) });
+}
+
 /**
  * A write supersedes a field's earlier dots, except that a counter keeps the first dot of each actor. A delete uses those dots to
  * tell a changed counter from a new one. That fails if a concurrent removal has dropped them, or if a stored counter never had them.

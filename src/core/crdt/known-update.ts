@@ -3,11 +3,16 @@
  * counter keeps 32 of these updates, and every write decodes and encodes them all.
  */
 
-import type { Actor, Dot } from '../causality/clocks.ts';
+import { type Actor, compareDots, type Dot } from '../causality/clocks.ts';
 import type { ReplicaId } from '../identity.ts';
+import type { Write } from './data-type.ts';
+import { mergeSorted } from './merge-sorted.ts';
 import type { StateReader, StateWriter } from './state-codec.ts';
+import type { Update } from './update.ts';
 
 const requestIdLength = 16;
+/** The number of updates that a state remembers. */
+export const updatesMax = 32;
 
 export class KnownUpdate implements Dot {
   readonly replica: ReplicaId;
@@ -67,4 +72,33 @@ export class KnownUpdate implements Dot {
     const from = reader.skip(requestIdLength);
     return new KnownUpdate(actor, counter, writtenAt, reader.u32(), reader.source, from);
   }
+}
+
+/**
+ * Inserts an update in timestamp order. The new update normally goes last, unless a client has forged a context with a timestamp
+ * far in the future.
+ */
+export function withLatest(
+  updates: readonly KnownUpdate[],
+  { requestId, fingerprint }: Update,
+  { dot, writtenAt }: Write,
+): readonly KnownUpdate[] {
+  if (requestId === undefined) return updates;
+  const known = new KnownUpdate(dot, dot.counter, writtenAt, fingerprint, requestId);
+  const last = updates.at(-1);
+  return last === undefined || last.writtenAt < known.writtenAt
+    ? [...updates, known].slice(-updatesMax)
+    : latestUpdates(updates, [known]);
+}
+
+export function latestUpdates(a: readonly KnownUpdate[], b: readonly KnownUpdate[]): readonly KnownUpdate[] {
+  if (a === b || b.length === 0) return a;
+  const all = mergeSorted(a, b, compareUpdates, (x, y) => x ?? y);
+  if (all.length <= updatesMax) return all;
+  const latest = all.slice(-updatesMax);
+  return latest.every((update, index) => update === a[index]) ? a : latest;
+}
+
+export function compareUpdates(a: KnownUpdate, b: KnownUpdate): number {
+  return a.writtenAt - b.writtenAt || compareDots(a, b);
 }

@@ -1,15 +1,24 @@
 /**
- * Drops removed counters from a map, which would otherwise grow with every name that it has ever had.
+ * Forgets the rows of removed counters, because a key would otherwise grow with every name and every lifetime that it has ever had.
  *
- * A removed counter normally keeps its rows (g-counter.ts), because a stale replica may still have them. If an actor counted from zero
- * again, the old row would win the merge and hide the new increments. A state that drops rows therefore keeps a *floor*: the highest
- * count that it has dropped for each actor. The actor's new rows start at that count, so they win over all of its dropped rows.
+ * A removed counter keeps its rows (g-counter.ts), because an actor that has missed the removal may still add to its old count. Only that
+ * actor knows when it no longer can, so each actor forgets its own rows. Any replica may forget those of a compacted epoch.
  *
- * The floor is stored as a removed counter under an empty name, which clients can't use. Replicas merge it like any other removed
- * counter, and never show it.
+ * No actor returns to an ended lifetime, so the clocks show whether a missing row was forgotten. In any other lifetime, an actor may use the
+ * name again, and its old row on a stale replica would then win the merge and hide the new increments. Such a lifetime therefore keeps a
+ * *floor*: the highest count that each actor has forgotten. The actor's new rows start at that count. The floor is stored as a removed
+ * counter under an empty name, which clients can't use. Replicas merge it like any other removed counter, and never show it.
  */
 
-import { type Actor, compareActors, counterOf, covers, type VectorClock } from '../causality/clocks.ts';
+import {
+  type Actor,
+  compareActors,
+  compareDots,
+  counterOf,
+  covers,
+  type VectorClock,
+} from '../causality/clocks.ts';
+import type { Clocks } from './data-type.ts';
 import { noDots } from './dot-store.ts';
 import { isLifetimeMarker } from './ended-lifetime.ts';
 import {
@@ -19,6 +28,7 @@ import {
   type Fields,
   isCounter,
   isSameField,
+  mergeFields,
   withField,
 } from './fields.ts';
 import { gCounter, type Row, type Rows } from './g-counter.ts';
@@ -30,14 +40,66 @@ const emptyFloor: Field = { path: [new Uint8Array(0)], type: 'countUp', dots: no
 /** Each 256 bytes of a removed counter's path count as one more field, so that long names can't fill the record. */
 const pathBytesPerField = 256;
 
-/** Drops all removed counters if there are more than `removedMax`. */
-export function withoutRemovedCounters(fields: Fields, removedMax: number): Fields {
-  const isKept = (field: Field): boolean =>
-    exists(field) || isLifetimeMarker(field) || isReclaimMarker(field);
-  const removed = fields.filter((field) => !isKept(field));
-  if (removed.reduce((weight, field) => weight + weightOf(field), 0) <= removedMax) return fields;
-  const floor = removed.flatMap(rowListsOf).reduce(higherRows, gCounter.empty);
-  return withField(fields.filter(isKept), { ...emptyFloor, state: gCounter.clear(floor, () => true) });
+/** Returns true if the actor can have no write that the record lacks. */
+export type MayForget = (actor: Actor) => boolean;
+
+/** Forgets what it can of the removed counters once there are more than `removedMax`, which is enough to pay for the floor. */
+export function withoutRemovedCounters(fields: Fields, removedMax: number, mayForget: MayForget): Fields {
+  const isRemoved = (field: Field): boolean =>
+    !exists(field) && !isLifetimeMarker(field) && !isReclaimMarker(field) && !isSameField(field, emptyFloor);
+  const removed = fields.filter(isRemoved);
+  if (removed.reduce((weight, field) => weight + weightOf(field), 0) < removedMax) return fields;
+  const forgotten = removed.flatMap(rowListsOf).map((rows): Rows => rows.filter(mayForget));
+  const floor = gCounter.clear(forgotten.reduce(higherRows, floorOf(fields) ?? gCounter.empty), () => true);
+  if (floor.length === 0) return fields;
+  const kept = fields.map((field) => (isRemoved(field) ? withoutRows(field, undefined, mayForget) : field));
+  return withField(withoutEmptyCounters(kept), { ...emptyFloor, state: floor });
+}
+
+/** Forgets what it can of the rows of an ended lifetime. */
+export function withoutEndedRows(fields: Fields, mayForget: MayForget): Fields {
+  const kept = mergeSorted(fields, [], compareFields, (field) => {
+    if (field === undefined || !isCounter(field)) return field;
+    return withoutRows(
+      field,
+      undefined,
+      (row) => mayForget(row) && (!exists(field) || row.removed === row.counted),
+    );
+  });
+  return withoutEmptyCounters(kept);
+}
+
+/** Merges the fields of a lifetime that hasn't ended. If `b` already `isMerged` with `a`, it has no rows left that `a` has forgotten. */
+export function mergeOpenFields(a: Fields, b: Fields, clocks: Clocks, isMerged = false): Fields {
+  const fields = mergeFields(
+    withoutDroppedRows(a, clocks.a, b, clocks.b),
+    isMerged ? b : withoutDroppedRows(b, clocks.b, a, clocks.a),
+    clocks,
+  );
+  return floorOf(fields) === undefined ? fields : withoutEmptyCounters(fields, a);
+}
+
+export function mergeEndedFields(a: Fields, b: Fields, clocks: Clocks): Fields {
+  const known = (fields: Fields, clock: VectorClock, others: Fields, othersClock: VectorClock): Fields =>
+    mergeSorted(fields, others, compareFields, (field, other) => {
+      if (field === undefined || !isCounter(field)) return field;
+      return withoutRows(field, other, (row) => counterOf(othersClock, row) >= counterOf(clock, row));
+    });
+  return withoutEmptyCounters(
+    mergeFields(known(a, clocks.a, b, clocks.b), known(b, clocks.b, a, clocks.a), clocks),
+    a,
+  );
+}
+
+/** Returns the sum of one counter's parts in two lifetimes. */
+export function addCounters(a: Field, b: Field): Field {
+  const others = rowListsOf(b);
+  const sums = rowListsOf(a).map((rows, index) =>
+    mergeSorted(rows, others[index] as Rows, compareActors, (x, y) =>
+      x && y ? { ...x, counted: x.counted + y.counted, removed: x.removed + y.removed } : (x ?? y),
+    ),
+  );
+  return { ...withRowLists(a, sums), dots: mergeSorted(a.dots, b.dots, compareDots, (x, y) => x ?? y) };
 }
 
 /** Returns the count at which a new row of the actor must start. */
@@ -49,7 +111,7 @@ export function rowStartOf(fields: Fields, actor: Actor): bigint {
  * Returns `fields` without the counter rows that another replica has dropped, so that a merge doesn't bring them back. `others` and
  * `othersClock` belong to that replica.
  */
-export function withoutDroppedRows(
+function withoutDroppedRows(
   fields: Fields,
   clock: VectorClock,
   others: Fields,
@@ -75,12 +137,12 @@ export function withoutDroppedRows(
   return isSame ? fields : kept;
 }
 
-/** Removes the removed counters that a merge has left without rows. Returns `fields` itself if there are none. */
-export function withoutEmptyCounters(fields: Fields): Fields {
-  if (floorOf(fields) === undefined) return fields;
+/** Removes the removed counters that have no rows left. Returns `before` itself if that equals the result. */
+function withoutEmptyCounters(fields: Fields, before = fields): Fields {
   const isEmpty = (field: Field): boolean =>
     !exists(field) && rowListsOf(field).every((rows) => rows.length === 0);
-  return fields.some(isEmpty) ? fields.filter((field) => !isEmpty(field)) : fields;
+  const kept = fields.filter((field) => !isEmpty(field));
+  return kept.length === before.length && kept.every((field, at) => field === before[at]) ? before : kept;
 }
 
 /** Removes the dropped rows that `other` lacks. */
@@ -91,7 +153,10 @@ function withoutRows(field: Field, other: Field | undefined, isDropped: (row: Ro
     rows.filter((row) => rowOf(held[index] ?? gCounter.empty, row) !== undefined || !isDropped(row)),
   );
   if (after.every((rows, index) => rows.length === before[index]?.length)) return field;
-  const [added, subtracted] = after;
+  return withRowLists(field, after);
+}
+
+function withRowLists(field: Field, [added, subtracted]: readonly Rows[]): Field {
   return { ...field, state: field.type === 'count' ? { added, subtracted } : added };
 }
 

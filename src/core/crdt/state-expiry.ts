@@ -1,8 +1,8 @@
+import { exists, type Fields } from './fields.ts';
+
 /**
- * The expiry of a state. In a merge, the most recently set expiry normally wins. The exception is an initial
- * expiry (`isFirst`), which a replica sets when it creates a key for which it has no state. The key may
- * already exist on other replicas, so an initial expiry loses to any earlier initial expiry. It also loses to
- * any expiry that is not initial.
+ * The expiry of a lifetime, which is a last-write-wins register. The initial expiry (`isFirst`) comes from the update that has created
+ * the value. That update would have kept the expiry of an existing value, so it loses to any earlier initial expiry, and to any touch.
  */
 export interface StateExpiry {
   readonly isFirst: boolean;
@@ -22,4 +22,14 @@ export function laterExpiry(a: StateExpiry, b: StateExpiry): StateExpiry {
   if (a.setAt !== b.setAt) return a.setAt < b.setAt === a.isFirst ? a : b;
   const never = Number.POSITIVE_INFINITY;
   return (b.expiresAt ?? never) > (a.expiresAt ?? never) ? b : a;
+}
+
+export interface Contents {
+  readonly fields: Fields;
+  readonly expiry: StateExpiry;
+}
+
+/** Returns true if there is at least one field, and the expiry hasn't passed. */
+export function isLiveState({ fields, expiry: { expiresAt } }: Contents, nowMicros: number): boolean {
+  return (expiresAt === undefined || expiresAt > nowMicros) && fields.some(exists);
 }

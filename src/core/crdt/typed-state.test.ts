@@ -8,7 +8,7 @@ import {
   deathOfEncodedState,
   deathOfState,
   decodeState,
-  deleteState,
+  deleteValue,
   encodeState,
   isLiveState,
   mergeStates,
@@ -146,7 +146,7 @@ test('the latest TTL change wins, but the earlier of two initial TTLs wins', () 
 test('a key that is recreated on a replica that never saw it does not inherit the old expiry', () => {
   const deleted = ({ clock, state }: Holding): Holding => ({
     clock,
-    state: deleteState(state, () => true, 70),
+    state: deleteValue(state, () => true, 70),
   });
   for (const [before, next, value, expiresAt] of [
     [made(1, 10, 60), made(2, 100, 160), 2, 160],
@@ -297,7 +297,7 @@ function made(replica: number, at: number, expiresAt: number | undefined, writte
 }
 
 function deletedAhead({ clock, state }: Holding): Holding {
-  return { clock, state: deleteState(state, () => true, ahead + 1) };
+  return { clock, state: deleteValue(state, () => true, ahead + 1) };
 }
 
 function touchedAhead({ clock, state }: Holding): Holding {
@@ -317,13 +317,13 @@ function merged(a: Holding, b: Holding): Holding {
 test('a state stops being live when it is deleted or expires', () => {
   const state = updated([[change('', 'count', 3n)]]) as TypedState;
   expect(deathOfState(state)).toBeUndefined();
-  expect(deathOfState(deleteState(state, () => true, 70))).toEqual({
+  expect(deathOfState(deleteValue(state, () => true, 70))).toEqual({
     deadSinceMicros: 70,
     writtenAtMicros: 70,
     expiresAtMicros: 0,
     ttlMicros: 0,
   });
-  expect(deathOfState(deleteState(state, () => false, 70))).toBeUndefined();
+  expect(deathOfState(deleteValue(state, () => false, 70))).toBeUndefined();
   const expiring = updated([[change('', 'count', 3n)]], { expiresAt: 100 }) as TypedState;
   expect(deathOfState(expiring)).toEqual({
     deadSinceMicros: 100,
@@ -331,7 +331,7 @@ test('a state stops being live when it is deleted or expires', () => {
     expiresAtMicros: 100,
     ttlMicros: 100,
   });
-  for (const one of [state, expiring, deleteState(expiring, () => true, 70)]) {
+  for (const one of [state, expiring, deleteValue(expiring, () => true, 70)]) {
     const encoded = encodedBy(one, [dotAt(1)]);
     expect(deathOfEncodedState(new StateReader(new ByteReader(encoded), [dotAt(1)]))).toEqual(
       deathOfState(one),

@@ -1,77 +1,87 @@
 /**
- * The state of a CRDT key: its fields, its expiry and its recent updates. A record has at most one state, and merging two states
- * needs only their records' vector clocks. The laws in data-type.ts apply, with the exceptions described at `hasEndedBefore`,
- * `hasOutlived` and `mergeReclaimed`, and in removed-counters.ts.
+ * The state of a CRDT key: its lifetimes and its recent updates. A record has at most one state, and merging two states needs only their
+ * records' vector clocks. A state without `lifetimes` is a single unnamed one (unnamed-lifetime.ts).
  *
  * A deleted key keeps its state, because other replicas may still increment its counters. The state is garbage-collected with the
  * record (repair/core/tombstone.ts).
  */
 
 import { type ByteReader, MalformedError } from '../binary.ts';
-import {
-  compareDots,
-  counterOf,
-  covers,
-  descends,
-  joinClocks,
-  type VectorClock,
-} from '../causality/clocks.ts';
+import { descends, type VectorClock } from '../causality/clocks.ts';
 import type { Clocks, HasSeen, Write } from './data-type.ts';
-import { type Ending, endLifetime, hasEndedLifetime } from './ended-lifetime.ts';
+import type { Ending } from './ended-lifetime.ts';
+import { decodeFields, encodeFields, exists, type Fields } from './fields.ts';
+import { compareUpdates, KnownUpdate, latestUpdates, updatesMax, withLatest } from './known-update.ts';
 import {
-  addsNothing,
-  type Change,
-  changeFields,
-  clearEndedFields,
-  clearFields,
-  decodeFields,
-  encodeFields,
-  exists,
-  type Fields,
-  mergeFields,
-} from './fields.ts';
-import { KnownUpdate } from './known-update.ts';
-import { mergeSorted } from './merge-sorted.ts';
-import { isReclaimedState, isUndeleted, reclaimedFields, refilledFields } from './reclaimed-state.ts';
-import { rowStartOf, withoutDroppedRows, withoutEmptyCounters } from './removed-counters.ts';
+  deleteLifetime,
+  isOpen,
+  type LifetimeRules,
+  updateLifetimes,
+  withFields,
+} from './lifetime-changes.ts';
+import {
+  contentsAt,
+  decodeLifetimes,
+  encodeLifetimes,
+  endOf,
+  type Lifetime,
+  type Lifetimes,
+  latestContents,
+  mergeLifetimes,
+  withoutContents,
+} from './lifetimes.ts';
+import { isReclaimedState, reclaimedFields } from './reclaimed-state.ts';
 import type { StateReader, StateWriter } from './state-codec.ts';
-import { laterExpiry, type StateExpiry } from './state-expiry.ts';
+import { isLiveState, type StateExpiry } from './state-expiry.ts';
+import { deleteUnnamed, mergeUnnamed, updateUnnamed } from './unnamed-lifetime.ts';
+import type { Update } from './update.ts';
+
+export type { Update };
+export { isLiveState, updatesMax };
 
 export interface TypedState {
+  /** The value as of its latest change. A read uses `stateAt`, because a part of it may expire before the rest. */
   readonly fields: Fields;
   /** The hybrid clock time of the latest change or removal, in microseconds since 1970. */
   readonly changedAt: number;
+  /** When the last of `fields` expires. */
   readonly expiry: StateExpiry;
   /** The most recent updates, sorted by time and dot. */
   readonly updates: readonly KnownUpdate[];
+  /** If this is set, `fields` and `expiry` are derived from it. It requires storage format 16. */
+  readonly lifetimes?: Lifetimes | undefined;
 }
 
-/** The changes of one client request, which are applied atomically. */
-export interface Update {
-  readonly changes: readonly Change[];
-  /**
-   * The expiry, or `undefined` for none. If `setsExpiry` is false, a key that has a live value keeps its
-   * current expiry, unless a deletion has ended that value's lifetime.
-   */
-  readonly expiresAt: number | undefined;
-  readonly setsExpiry: boolean;
-  readonly requestId: Uint8Array | undefined;
-  readonly fingerprint: number;
-}
-
-/** The number of updates that a state remembers. */
-export const updatesMax = 32;
 const flagLives = 1;
 const flagExpires = 2;
 const flagFirst = 4;
-const never = Number.POSITIVE_INFINITY;
+const flagLifetimes = 8;
+const noUpdates: readonly KnownUpdate[] = [];
 
-const emptyState: TypedState = {
-  fields: [],
-  changedAt: 0,
-  expiry: { isFirst: true, setAt: never, expiresAt: undefined },
-  updates: [],
-};
+function stateOf(lifetimes: Lifetimes, changedAt: number, updates: readonly KnownUpdate[]): TypedState {
+  const { fields, expiry } = latestContents(lifetimes, changedAt);
+  return { fields, changedAt, expiry, updates, lifetimes };
+}
+
+export function lifetimesOf(state: TypedState | undefined): Lifetimes {
+  if (state === undefined) return [];
+  const { fields, changedAt, expiry, lifetimes } = state;
+  return lifetimes ?? [{ fields, changedAt, expiry, updates: noUpdates }];
+}
+
+/** Returns the value that a read sees, or `undefined` if there is none. The result is for reading only. */
+export function stateAt(state: TypedState | undefined, nowMicros: number): TypedState | undefined {
+  if (state === undefined || !isLiveState(state, nowMicros)) return undefined;
+  if ((state.lifetimes?.length ?? 0) < 2) return state;
+  const { fields, expiry } = contentsAt(lifetimesOf(state), nowMicros);
+  return { ...state, fields, expiry };
+}
+
+/** Returns the expiry of the live lifetime that ends first. The state must be live. */
+export function nextExpiry(state: TypedState, nowMicros: number): StateExpiry {
+  const live = lifetimesOf(state).filter((lifetime) => isLiveState(lifetime, nowMicros));
+  return live.reduce((a, b) => (endOf(b) < endOf(a) ? b : a)).expiry;
+}
 
 /** Merges the states of two replicas. Returns one of the arguments if it already equals the result. */
 export function mergeStates(
@@ -79,110 +89,92 @@ export function mergeStates(
   b: TypedState | undefined,
   clocks: Clocks,
 ): TypedState | undefined {
-  if (b === undefined) return a && mergeInto(a, emptyState, clocks);
-  if (a === undefined) return orSame(b, mergeInto(emptyState, b, clocks), clocks.b);
-  const isReclaimed = isReclaimedState(a);
-  if (isReclaimed === isReclaimedState(b)) return mergeAlike(a, b, clocks);
-  return isReclaimed ? mergeReclaimed(a, b, clocks) : mergeReclaimed(b, a, { a: clocks.b, b: clocks.a });
+  if (a?.lifetimes === undefined && b?.lifetimes === undefined) return mergeUnnamed(a, b, clocks);
+  // Usually `b` descends from `a`, so the result is just `b`.
+  if (!descends(clocks.a, clocks.b)) return mergeStatesInto(b, a, { a: clocks.b, b: clocks.a });
+  return mergeStatesInto(a, b, clocks);
 }
 
-function mergeAlike(a: TypedState, b: TypedState, clocks: Clocks): TypedState {
-  if (hasEndedBefore(a, b, clocks.a, clocks.b)) return mergeInto(endedBefore(a, b, clocks.b), b, clocks);
-  if (hasEndedBefore(b, a, clocks.b, clocks.a)) return mergeInto(a, endedBefore(b, a, clocks.a), clocks);
-  if (hasOutlived(b, a, clocks.b, clocks.a)) return mergeInto(withExpiryOf(a, b), b, clocks);
-  if (hasOutlived(a, b, clocks.a, clocks.b)) return mergeInto(a, withExpiryOf(b, a), clocks);
-  // Fast path: usually `b` descends from `a`, so the result is just `b`.
-  if (!descends(clocks.a, clocks.b) && mergeInto(b, a, { a: clocks.b, b: clocks.a }) === b) return b;
+/** Tries `a` first. */
+function mergeStatesInto(a: TypedState | undefined, b: TypedState | undefined, clocks: Clocks): TypedState {
   const merged = mergeInto(a, b, clocks);
-  return merged === a ? a : orSame(b, merged, clocks.b);
+  if (merged === a) return merged;
+  return b !== undefined && mergeInto(b, a, { a: clocks.b, b: clocks.a }) === b ? b : merged;
 }
 
-/** Returns `state` itself if it equals `merged`, which must include it. `clock` must cover everything in `state`. */
-function orSame(state: TypedState, merged: TypedState, clock: VectorClock): TypedState {
-  return mergeInto(state, merged, { a: clock, b: clock }, true);
+/** Returns `a` itself if `b` adds nothing. */
+function mergeInto(a: TypedState | undefined, b: TypedState | undefined, clocks: Clocks): TypedState {
+  const lifetimes = mergeLifetimes(lifetimesOf(a), lifetimesOf(b), clocks);
+  const changedAt = Math.max(a?.changedAt ?? 0, b?.changedAt ?? 0);
+  const updates = latestUpdates(a?.updates ?? noUpdates, b?.updates ?? noUpdates);
+  const isSame = lifetimes === a?.lifetimes && changedAt === a.changedAt && updates === a.updates;
+  return isSame ? a : stateOf(lifetimes, changedAt, updates);
 }
 
 /**
- * A reclaimed state removes nothing. The other state keeps its contents if it is a successor, or if the merged value expires later than
- * the reclaimed one did. Otherwise, the merged value has expired too, so the result is reclaimed.
- *
- * The result reads as it would have without reclaiming, except that the additions and removals that only `reclaimed` had are lost.
+ * Without `rules`, the update starts no named lifetime, and the state must have none. The caller must have confirmed with the other
+ * replicas that an expired state has really expired (see `mustRead`).
  */
-function mergeReclaimed(reclaimed: TypedState, other: TypedState, clocks: Clocks): TypedState {
-  const refilled = { ...reclaimed, fields: refilledFields(reclaimed.fields, clocks.a, other.fields) };
-  const merged = mergeAlike(other, refilled, { a: clocks.b, b: clocks.a });
-  const isSuccessor = descends(clocks.b, clocks.a) && !descends(clocks.a, clocks.b);
-  if (isSuccessor || (merged.expiry.expiresAt ?? never) > (reclaimed.expiry.expiresAt ?? never)) {
-    // The marker must become obsolete, or a merge with a deletion could look reclaimed.
-    return merged.changedAt > reclaimed.changedAt ? merged : { ...merged, changedAt: merged.changedAt + 1 };
-  }
-  const clock = joinClocks(clocks.a, clocks.b);
-  return orSame(reclaimed, { ...merged, fields: reclaimedFields(merged, clock) }, clock);
-}
-
-/** The caller must have confirmed with the other replicas that an expired state has really expired (see `mustRead`). */
 export function updateState(
   state: TypedState | undefined,
   update: Update,
   write: Write,
   nowMicros: number,
+  rules?: LifetimeRules,
 ): TypedState {
-  const { dot, writtenAt } = write;
-  const { changes, setsExpiry, expiresAt, requestId, fingerprint } = update;
-  const before = state ?? emptyState;
-  const lives = isLiveState(before, nowMicros);
-  // An update to an expired value starts from an empty state. A touch (an update without changes) is the exception: the value was
-  // still live when the caller read it a moment ago, so the touch must preserve the fields.
-  const start = lives || changes.length === 0 ? before.fields : clearFields(before.fields, [], () => true);
-  const isFirst = state === undefined && !setsExpiry;
-  const setAt = isFirst ? nowMicros : Math.max(writtenAt, (state?.expiry.setAt ?? -1) + 1);
-  const known = requestId && new KnownUpdate(dot, dot.counter, writtenAt, fingerprint, requestId);
-  const rowStart = rowStartOf(start, dot);
-  const writing = rowStart === 0n ? write : { ...write, rowStart };
-  // An update that adds nothing creates no value, and leaves the expiry of a new lifetime to the next update.
-  const isEmpty = !setsExpiry && changes.every(addsNothing);
-  const keepsExpiry = !setsExpiry && state !== undefined && (isEmpty || !startsLifetime(state, nowMicros));
-  const applied = isEmpty && !lives ? [] : changes;
-  const next: TypedState = {
-    fields: applied.reduce((fields, change) => changeFields(fields, change, writing), start),
-    changedAt: writtenAt,
-    expiry: keepsExpiry ? before.expiry : { isFirst, setAt, expiresAt },
-    updates: known === undefined ? before.updates : withLatest(before.updates, known),
-  };
-  if (!lives || next.fields.some(exists)) return next;
-  // Removing the last field deletes the value.
-  return { ...next, ...endLifetime(next, { actor: dot, seenAt: before.changedAt, nowMicros }) };
+  const staysUnnamed = state?.lifetimes === undefined && !startsLifetime(state, nowMicros);
+  if (rules === undefined || staysUnnamed) return updateUnnamed(state, update, write, nowMicros);
+  const lifetimes = updateLifetimes(lifetimesOf(state), update, write, nowMicros, rules);
+  return stateOf(lifetimes, write.writtenAt, withLatest(state?.updates ?? noUpdates, update, write));
 }
 
-/** Returns true if an update would start a new lifetime, and so set the expiry. */
+/** Returns true if an update would start a new lifetime. */
 export function startsLifetime(state: TypedState | undefined, nowMicros: number): boolean {
-  return state === undefined || !isLiveState(state, nowMicros) || hasEndedLifetime(state);
+  return !lifetimesOf(state).some((lifetime) => isLiveState(lifetime, nowMicros) && isOpen(lifetime));
 }
 
-/** Applies a deletion, which removes the changes that the client has seen. `writtenAt` may be backdated (see `keepsLater`). */
-export function deleteState(state: TypedState, hasSeen: HasSeen, writtenAt: number): TypedState {
-  const changedAt = Math.max(state.changedAt, writtenAt);
-  return { ...state, fields: clearFields(state.fields, [], hasSeen), changedAt };
-}
-
-/** Like `deleteState`, but also ends the lifetime of the value that the client has seen (see ended-lifetime.ts). */
+/**
+ * Applies a deletion, which removes the changes that the client has seen and ends their lifetimes. `writtenAt` may be backdated (see
+ * `keepsLater`). An unnamed lifetime ends only if `ending` is given.
+ */
 export function deleteValue(
   state: TypedState,
   hasSeen: HasSeen,
   writtenAt: number,
-  ending: Ending,
+  ending?: Ending,
 ): TypedState {
-  const deleted = deleteState(state, hasSeen, writtenAt);
-  if (deleted.fields === state.fields || !isLiveState(state, ending.nowMicros)) return deleted;
-  const seenAt = Math.min(ending.seenAt, state.changedAt);
-  // An expiry that was set after the client's read belongs to the changes that remain.
-  if (state.expiry.setAt > seenAt && deleted.fields.some(exists)) return deleted;
-  return { ...deleted, ...endLifetime(deleted, { ...ending, seenAt }) };
+  if (state.lifetimes === undefined) return deleteUnnamed(state, hasSeen, writtenAt, ending);
+  const seenAt = ending !== undefined && ending.seenAt < state.changedAt ? ending.seenAt : undefined;
+  const lifetimes = state.lifetimes.flatMap((lifetime): Lifetime | readonly [] =>
+    lifetime.name === undefined
+      ? deleteUnnamed(lifetime, hasSeen, writtenAt, ending)
+      : deleteLifetime(lifetime, hasSeen, seenAt),
+  );
+  return stateOf(lifetimes, Math.max(state.changedAt, writtenAt), state.updates);
 }
 
-/** Returns true if the state has at least one field and hasn't expired. */
-export function isLiveState({ fields, expiry: { expiresAt } }: TypedState, nowMicros: number): boolean {
-  return (expiresAt === undefined || expiresAt > nowMicros) && fields.some(exists);
+/** Replaces the fields of each lifetime. */
+export function mapFields(state: TypedState, change: (lifetime: Lifetime) => Fields): TypedState {
+  if (state.lifetimes === undefined) return { ...state, fields: change(state) };
+  const lifetimes = state.lifetimes.map((lifetime) => withFields(lifetime, change(lifetime), 0));
+  return stateOf(lifetimes, state.changedAt, state.updates);
+}
+
+/** Drops the contents of a state whose lifetimes have all expired. `clock` is that of its record. */
+export function reclaimState(state: TypedState, clock: VectorClock): TypedState {
+  if (!state.fields.some(exists)) return state;
+  if (state.lifetimes === undefined) return { ...state, fields: reclaimedFields(state, clock) };
+  const lifetimes = state.lifetimes.map((lifetime): Lifetime => {
+    if (!lifetime.fields.some(exists)) return lifetime;
+    if (lifetime.name === undefined) return { ...lifetime, fields: reclaimedFields(lifetime, clock) };
+    return { ...lifetime, fields: withoutContents(lifetime.fields), isReclaimed: true };
+  });
+  return stateOf(lifetimes, state.changedAt, state.updates);
+}
+
+/** Returns true if the state has lost its expired contents, as opposed to having been deleted. */
+export function wasReclaimed(state: TypedState): boolean {
+  return lifetimesOf(state).some((one) => (one.name === undefined ? isReclaimedState(one) : one.isReclaimed));
 }
 
 /** Returns true if the state has expired but still has its fields. */
@@ -215,30 +207,41 @@ export function deathOfState(state: TypedState): Death | undefined {
 }
 
 export function encodeState(state: TypedState, writer: StateWriter): void {
-  const { fields, changedAt, expiry, updates } = state;
+  const { fields, changedAt, expiry, updates, lifetimes } = state;
   const { isFirst, setAt, expiresAt } = expiry;
   // The fields that `deathOfEncodedState` needs come first.
   writer.varint(
     (fields.some(exists) ? flagLives : 0) |
       (expiresAt === undefined ? 0 : flagExpires) |
-      (isFirst ? flagFirst : 0),
+      (isFirst ? flagFirst : 0) |
+      (lifetimes === undefined ? 0 : flagLifetimes),
   );
   writer.varint(changedAt);
   writer.varint(setAt);
   if (expiresAt !== undefined) writer.varint(expiresAt);
-  encodeFields(fields, writer);
+  if (lifetimes === undefined) encodeFields(fields, writer);
+  else encodeLifetimes(lifetimes, writer);
   writer.varint(updates.length);
   for (const update of updates) update.encode(writer, changedAt);
 }
 
 /** Throws MalformedError if the encoding is invalid. */
 export function decodeState(reader: StateReader): TypedState {
-  const { lives, changedAt, expiry } = readHead(reader);
-  const fields = decodeFields(reader);
+  const { lives, changedAt, expiry, hasLifetimes } = readHead(reader);
+  const lifetimes = hasLifetimes ? decodeLifetimes(reader) : undefined;
+  const contents = lifetimes
+    ? latestContents(lifetimes, changedAt)
+    : { fields: decodeFields(reader), expiry };
+  const { fields } = contents;
   if (fields.some(exists) !== lives) throw reader.malformed("state's live flag doesn't match its fields");
+  const { isFirst, setAt, expiresAt } = contents.expiry;
+  if (isFirst !== expiry.isFirst || setAt !== expiry.setAt || expiresAt !== expiry.expiresAt)
+    throw reader.malformed("state's expiry doesn't match its lifetimes");
   const updates = reader.list(compareUpdates, () => KnownUpdate.decode(reader, changedAt));
   if (updates.length > updatesMax) throw reader.malformed(`state has too many updates: ${updates.length}`);
-  return { fields, changedAt, expiry, updates };
+  return lifetimes
+    ? { fields, changedAt, expiry, updates, lifetimes }
+    : { fields, changedAt, expiry, updates };
 }
 
 /** Like `deathOfState`, but decodes only the header of an encoded state. Throws MalformedError. */
@@ -250,14 +253,14 @@ interface Head extends Pick<TypedState, 'changedAt' | 'expiry'> {
   readonly lives: boolean;
 }
 
-function readHead(reader: Pick<ByteReader, 'varint'>): Head {
+function readHead(reader: Pick<ByteReader, 'varint'>): Head & { readonly hasLifetimes: boolean } {
   const flags = reader.varint();
-  if (flags > (flagLives | flagExpires | flagFirst)) throw new MalformedError(`unknown state flags ${flags}`);
+  if (flags >= 2 * flagLifetimes) throw new MalformedError(`unknown state flags ${flags}`);
   const changedAt = reader.varint();
   const setAt = reader.varint();
   const expiresAt = flags & flagExpires ? reader.varint() : undefined;
   const expiry = { isFirst: (flags & flagFirst) !== 0, setAt, expiresAt };
-  return { lives: (flags & flagLives) !== 0, changedAt, expiry };
+  return { lives: (flags & flagLives) !== 0, changedAt, expiry, hasLifetimes: (flags & flagLifetimes) !== 0 };
 }
 
 function deathOfHead({ lives, changedAt, expiry: { setAt, expiresAt } }: Head): Death | undefined {
@@ -270,138 +273,4 @@ function deathOfHead({ lives, changedAt, expiry: { setAt, expiresAt } }: Head): 
     expiresAtMicros: expiresAt,
     ttlMicros: Math.max(0, expiresAt - setAt),
   };
-}
-
-/**
- * Returns true if the key was recreated after its old state, the first argument, had expired or been deleted.
- * This applies only if the replica that created `recreated` had never seen the old state. The old expiry must
- * not apply to the new value. If several replicas recreate the key, the merge order may decide what survives,
- * but the replicas still converge.
- */
-function hasEndedBefore(
-  state: TypedState,
-  recreated: TypedState,
-  clock: VectorClock,
-  nextClock: VectorClock,
-): boolean {
-  const { expiry } = state;
-  const next = recreated.expiry;
-  if (next.expiresAt === expiry.expiresAt) return false;
-  // The new value has been touched, deleted or started over while the replica with the old state was unreachable.
-  if (!next.isFirst) return hasExpiredBefore(state, next) && areUnrelated(clock, nextClock);
-  const isSetLater = (expiry.isFirst ? next.setAt : createdAt(recreated)) > expiry.setAt;
-  // A deletion has only a hybrid timestamp, which can't be compared with `setAt`. Use the vector clocks
-  // instead to check that the deleted state hasn't seen the recreated one.
-  if (!isUndeleted(state)) return isSetLater && !descends(clock, nextClock);
-  if (expiry.expiresAt === undefined || expiry.expiresAt > next.setAt) return false;
-  // The timestamp of a touch may be in the future. Even so, the touch must not apply to a value that shares
-  // no history with the touched state.
-  return isSetLater || (!expiry.isFirst && areUnrelated(clock, nextClock));
-}
-
-/** A touch through a node whose clock is ahead by less than this can't make a live state look expired. */
-const skewMicrosMax = 60 * 60 * 1_000_000;
-
-/**
- * Returns true if the state had expired long before `next` was set, as it has if other replicas have collected it. A hybrid timestamp
- * outside of its state's lifetime comes from a clock that is ahead, so it proves nothing.
- */
-function hasExpiredBefore(state: TypedState, next: StateExpiry): boolean {
-  const end = state.expiry.expiresAt;
-  if (end === undefined || end + skewMicrosMax > next.setAt || state.changedAt >= end) return false;
-  return next.setAt < (next.expiresAt ?? never) && isUndeleted(state);
-}
-
-/**
- * Returns true if `created` was created independently of `other`, and was still being changed after `other` had expired. This
- * happens in a region that is cut off. The expiry of `other` would normally win, and would erase those changes.
- */
-function hasOutlived(
-  created: TypedState,
-  other: TypedState,
-  clock: VectorClock,
-  otherClock: VectorClock,
-): boolean {
-  const { changedAt, expiry } = created;
-  const end = other.expiry.expiresAt;
-  if (!expiry.isFirst || end === undefined || changedAt < end) return false;
-  // A timestamp outside of the state's own lifetime comes from a hybrid clock that is ahead, so it proves nothing.
-  const isPlausible = createdAt(created) < end && changedAt < (expiry.expiresAt ?? never);
-  return isPlausible && areUnrelated(otherClock, clock);
-}
-
-/** Gives `state` the expiry of `other`. The result wins over both expiries, but loses to any later touch. */
-function withExpiryOf(state: TypedState, { expiry: { expiresAt } }: TypedState): TypedState {
-  return { ...state, expiry: { isFirst: false, setAt: state.expiry.setAt + 1, expiresAt } };
-}
-
-/** Returns true if `clock` covers none of the writes in `other`. */
-function areUnrelated(clock: VectorClock, other: VectorClock): boolean {
-  return other.every((actor) => counterOf(clock, actor) === 0);
-}
-
-/**
- * Returns the creation time of a state that still has its initial expiry. The time is on the hybrid clock, so
- * it can be compared with the time of a touch. If the state doesn't remember its first update, the wall-clock
- * time serves as a lower bound.
- */
-function createdAt({ expiry, updates: [oldest] }: TypedState): number {
-  return oldest?.counter === 1 ? Math.max(expiry.setAt, oldest.writtenAt) : expiry.setAt;
-}
-
-/**
- * Clears the old `state` of a key that another replica has recreated, and applies the recreated key's expiry. `known` is the vector
- * clock of the replica that recreated the key.
- */
-function endedBefore(state: TypedState, recreated: TypedState, known: VectorClock): TypedState {
-  const { expiresAt } = recreated.expiry;
-  const setAt = Math.max(createdAt(recreated), state.expiry.setAt + 1);
-  // A key can't expire before it is created, so this `setAt` came from a hybrid clock that was ahead. The old
-  // state may still be live, so keep its fields.
-  if (expiresAt !== undefined && expiresAt <= recreated.expiry.setAt && isUndeleted(state)) {
-    const later = Math.max(expiresAt, state.expiry.expiresAt ?? 0);
-    return { ...state, expiry: { isFirst: false, setAt, expiresAt: later } };
-  }
-  const fields = clearEndedFields(state.fields, recreated.fields, (dot) => covers(known, dot));
-  return { ...state, fields, expiry: { isFirst: false, setAt, expiresAt } };
-}
-
-/** Returns `a` itself if `b` adds nothing. If `b` already `isMerged` with `a`, it has no rows left that `a` has dropped. */
-function mergeInto(a: TypedState, b: TypedState, clocks: Clocks, isMerged = false): TypedState {
-  const fields = withoutEmptyCounters(
-    mergeFields(
-      withoutDroppedRows(a.fields, clocks.a, b.fields, clocks.b),
-      isMerged ? b.fields : withoutDroppedRows(b.fields, clocks.b, a.fields, clocks.a),
-      clocks,
-    ),
-  );
-  const changedAt = Math.max(a.changedAt, b.changedAt);
-  const expiry = laterExpiry(a.expiry, b.expiry);
-  const updates = latestUpdates(a.updates, b.updates);
-  const isSame =
-    fields === a.fields && changedAt === a.changedAt && expiry === a.expiry && updates === a.updates;
-  return isSame ? a : { fields, changedAt, expiry, updates };
-}
-
-/**
- * Inserts an update in timestamp order. The new update normally goes last, unless a client has forged a context with a timestamp
- * far in the future.
- */
-function withLatest(updates: readonly KnownUpdate[], known: KnownUpdate): readonly KnownUpdate[] {
-  const last = updates.at(-1);
-  return last === undefined || last.writtenAt < known.writtenAt
-    ? [...updates, known].slice(-updatesMax)
-    : latestUpdates(updates, [known]);
-}
-
-function latestUpdates(a: readonly KnownUpdate[], b: readonly KnownUpdate[]): readonly KnownUpdate[] {
-  if (a === b || b.length === 0) return a;
-  const all = mergeSorted(a, b, compareUpdates, (x, y) => x ?? y);
-  if (all.length <= updatesMax) return all;
-  const latest = all.slice(-updatesMax);
-  return latest.every((update, index) => update === a[index]) ? a : latest;
-}
-
-function compareUpdates(a: KnownUpdate, b: KnownUpdate): number {
-  return a.writtenAt - b.writtenAt || compareDots(a, b);
 }

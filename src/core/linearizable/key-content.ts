@@ -96,7 +96,12 @@ export function updateContent(
   // The new counter is greater than the counter in any existing dot, because every earlier change increased
   // the revision.
   const counter = revision + 1;
-  const write = { dot: { ...linearizableWriter, counter }, writtenAt: counter, hasSeen: () => true };
+  const write = {
+    dot: { ...linearizableWriter, counter },
+    writtenAt: counter,
+    hasSeen: () => true,
+    isSerial: true,
+  };
   const start = before?.fields ?? [];
   let made = start;
   let isCounted = true;

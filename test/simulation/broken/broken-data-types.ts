@@ -69,9 +69,9 @@ export const brokenDataTypes: readonly BrokenVersion[] = [
     profile: 'combinations',
     patches: [
       {
-        file: 'src/core/crdt/typed-state.ts',
-        was: 'return { ...deleted, ...endLifetime(deleted, { ...ending, seenAt }) };',
-        becomes: 'return deleted;',
+        file: 'src/core/crdt/lifetime-changes.ts',
+        was: 'ended({ ...lifetime, fields, isReclaimed: false }, seenAt), () => false);',
+        becomes: '{ ...lifetime, fields }, () => false) && { ...lifetime, fields };',
       },
     ],
   },

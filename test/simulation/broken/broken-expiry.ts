@@ -112,9 +112,14 @@ export const brokenExpiry: readonly BrokenVersion[] = [
     profile: 'users',
     patches: [
       {
-        file: 'src/core/crdt/typed-state.ts',
+        file: 'src/core/crdt/unnamed-lifetime.ts',
         was: 'if (isReclaimed === isReclaimedState(b)) return',
         becomes: 'return',
+      },
+      {
+        file: 'src/core/crdt/lifetimes.ts',
+        was: 'one.isReclaimed ? refilledFields(one.fields, clocks[side], other.fields) : one.fields',
+        becomes: 'one.fields',
       },
     ],
   },

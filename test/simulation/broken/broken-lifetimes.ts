@@ -30,4 +30,26 @@ export const brokenLifetimes: readonly BrokenVersion[] = [
       },
     ],
   },
+  {
+    name: 'lifetimes-share-their-fields',
+    bug: 'A CRDT has one expiry for all its lifetimes, so a merge brings expired counts back, or ends new ones.',
+    repeats: 'Release 0.8.0',
+    caughtBy: 'test/model/lifetime-model.test.ts',
+    patches: [
+      { file: 'src/core/crdt/typed-state.ts', was: 'rules === undefined || staysUnnamed', becomes: 'true' },
+    ],
+  },
+  {
+    name: 'any-replica-forgets-rows',
+    bug: "A replica forgets another actor's removed count, which returns with that actor's next increment.",
+    repeats: 'Release 0.8.0',
+    caughtBy: 'test/model/lifetime-model.test.ts',
+    patches: [
+      {
+        file: 'src/core/causality/coordinated-update.ts',
+        was: 'compareActors(actor, dot) === 0',
+        becomes: 'true',
+      },
+    ],
+  },
 ];

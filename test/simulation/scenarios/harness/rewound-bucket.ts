@@ -10,7 +10,6 @@ import { BlindWrite, ItemStatus, KeyRange, Version } from '../../../../src/gen/k
 import { itemFailure } from '../../../../src/toolkit/client/failure.ts';
 import { at, collect, keyOf, names, textOf, ttl } from './requests.ts';
 import { type ClusterOptions, SimulatedCluster } from './simulated-cluster.ts';
-import { untilUpgraded } from './until-upgraded.ts';
 
 export const policies = ['siblings', 'last-write-wins', 'linearizable'] as const;
 type Policy = (typeof policies)[number];
@@ -79,7 +78,6 @@ export async function start(
     buckets: [{ name: 'b', conflict_policy: policy, ttl_ms: ttlMs }],
     ...setup,
   });
-  await untilUpgraded(cluster);
   const { keyValue, exports, access } = cluster.node('n1');
   const other = cluster.node('n2').keyValue;
   const bucket = Bucket.create({
