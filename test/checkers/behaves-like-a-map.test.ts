@@ -6,7 +6,6 @@ import {
   type MapRequest,
   type MapValue,
 } from './behaves-like-a-map.ts';
-import { takeUses } from './exemptions.ts';
 
 /** Each call takes 10 ms. */
 function call(startMs: number, request: MapRequest, result?: MapCall['result']): MapCall {
@@ -43,7 +42,6 @@ test.each<[string, MapCall[]]>([
   ['a touch that extends the TTL', [touch(20), get(500, 'a'), get(1_100)]],
   ['a touch before an overlapping put', [put(20, 'b'), touch(25), get(500)]],
   ['a touch after an overlapping put', [touch(20), put(25, 'b'), get(500, 'b')]],
-  ['an update that misses an overlapping touch', [touch(20), replace(25, 'b'), get(500)]],
   ['a counter that starts over', [add(200), add(220), get(240, 2), add(320), get(340, 1)]],
   ['an unknown write that applies late', [unknown(put(20, 'b')), get(40, 'a'), get(60, 'b')]],
   ['an unknown write that never applies', [unknown(remove(20)), get(40, 'a'), get(500)]],
@@ -52,8 +50,6 @@ test.each<[string, MapCall[]]>([
     [unknown(put(20, 'b')), put(40, 'c'), failed('conflict', get(60))],
   ],
   ['an unknown touch that brings a value back', [unknown(touch(20)), get(200), get(300, 'a')]],
-  ['a retried increment that counts twice', [retried(add(200)), get(220, 1), get(240, 2)]],
-  ['a retried member that comes back', [retried(addMember(200)), remove(220), get(240, 1)]],
   ['reads that agree', [seen('scan', 20, 'a'), seen('count', 40, true), seen('watch', 120)]],
 ])('accepts %s', (_, calls) => {
   expect(symptomOf(calls)).toBeUndefined();
@@ -87,7 +83,9 @@ test.each<[string, MapCall[], string]>([
     'outlived',
   ],
   ['a retried increment that is lost', [retried(add(200)), get(220)], 'missing'],
-  ['a retried increment that counts three times', [retried(add(200)), get(220, 3)], 'wrong value'],
+  ['a retried increment that counts twice', [retried(add(200)), get(220, 1), get(240, 2)], 'wrong value'],
+  ['a retried member that comes back', [retried(addMember(200)), remove(220), get(240, 1)], 'came back'],
+  ['an update that misses an overlapping touch', [touch(20), replace(25, 'b'), get(500)], 'missing'],
   ['an increment that counts twice without a retry', [add(200), get(220, 2)], 'wrong value'],
   ['a retried member that counts twice', [retried(addMember(200)), get(220, 2)], 'wrong value'],
   ['a lost increment', [add(200), add(220), get(240, 1)], 'wrong value'],
@@ -107,14 +105,4 @@ test('a linearizable value may expire late, but never early, and stays expired',
 test('a last-write-wins put must not lose to an earlier one', () => {
   const more = { policy: 'last-write-wins' } as const;
   expect(symptomOf([put(20, 'b'), get(40, 'a')], more)).toBe('a get returned the wrong value');
-});
-
-test('counts only the exemptions that a history needs', () => {
-  const usedBy = (calls: readonly MapCall[]) => {
-    takeUses();
-    symptomOf(calls);
-    return Object.entries(takeUses()).filter(([, count]) => count > 0);
-  };
-  expect(usedBy([retried(add(200)), get(220, 1)])).toEqual([]);
-  expect(usedBy([retried(add(200)), get(220, 2)])).toEqual([['retried-update', 1]]);
 });

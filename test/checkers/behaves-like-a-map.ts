@@ -63,7 +63,7 @@ interface Branch {
   readonly pending: readonly MapCall[];
 }
 
-const exemptions = ['retried-update', 'overlapped-touch', 'late-expiry', 'heartbeat-trip'] as const;
+const exemptions = ['late-expiry', 'heartbeat-trip'] as const;
 
 type Rules = MapHistory & { readonly allowed: ReadonlySet<(typeof exemptions)[number]> };
 
@@ -82,7 +82,7 @@ function check(rules: Rules): readonly Violation[] {
   for (const group of overlappingGroups(rules.calls.filter(({ outcome }) => outcome !== 'not-applied'))) {
     seen.push(...group);
     const next: readonly Branch[] = branchesAfterAll(branches, group, (branch, call) =>
-      branchesAfter(branch, call, group, rules),
+      branchesAfter(branch, call, rules),
     );
     if (next.length === 0) {
       const { bucket, key } = rules;
@@ -127,27 +127,11 @@ function distinct(branches: readonly Branch[]): readonly Branch[] {
   return [...new Map(branches.map((branch) => [JSON.stringify(branch), branch])).values()];
 }
 
-/** Returns true if the call has an unknown outcome, or is an update whose first attempt may count too. */
-function mayApplyLater({ kind, outcome, isRetried }: MapCall, { policy, allowed }: Rules): boolean {
-  if (outcome === 'unknown') return kind !== 'get';
-  return allowed.has('retried-update') && policy !== 'linearizable' && kind === 'add' && isRetried === true;
-}
-
-function branchesAfter(
-  branch: Branch,
-  call: MapCall,
-  group: readonly MapCall[],
-  rules: Rules,
-): readonly Branch[] {
-  const added = mayApplyLater(call, rules) ? [call] : [];
-  if (call.outcome === 'unknown') {
-    const repeated = mayApplyLater({ ...call, outcome: 'done' }, rules)
-      ? [{ ...call, outcome: 'done' as const }]
-      : [];
-    return [{ ...branch, pending: [...branch.pending, ...added, ...repeated] }];
-  }
+function branchesAfter(branch: Branch, call: MapCall, rules: Rules): readonly Branch[] {
+  if (call.outcome === 'unknown')
+    return [call.kind === 'get' ? branch : { ...branch, pending: [...branch.pending, call] }];
   return withLateWrites(branch, call, rules).flatMap(({ state, pending }) =>
-    statesAfter(state, call, group, rules).map((next) => ({ state: next, pending: [...pending, ...added] })),
+    statesAfter(state, call, rules).map((next) => ({ state: next, pending })),
   );
 }
 
@@ -173,15 +157,12 @@ function statesAfterLate(state: State, write: MapCall, next: MapCall, rules: Rul
   if (write.kind === 'replace')
     return [{ value: write.value, earliestMs: 0, latestMs: Number.POSITIVE_INFINITY }];
   const late = { ...write, outcome: 'done', result: true, endMs: Math.max(write.endMs, next.endMs) } as const;
-  const states = statesAfter(state, late, [], rules);
-  // The second attempt of an addition can only bring its member back.
-  const isRepeatedMember = write.kind === 'add' && write.isMember === true && write.outcome === 'done';
-  return isRepeatedMember ? states.filter((after) => after === 'unspecified' || after.value === 1) : states;
+  return statesAfter(state, late, rules);
 }
 
 /** Returns the states that the call can leave, or none if its result is impossible. */
-function statesAfter(state: State, call: MapCall, group: readonly MapCall[], rules: Rules): readonly State[] {
-  const { policy, allowed } = rules;
+function statesAfter(state: State, call: MapCall, rules: Rules): readonly State[] {
+  const { policy } = rules;
   const errorMs = errorMsOf(rules);
   const created = (value: MapValue, ttlMs: number): Entry => ({ value, ...expiryOf(call, ttlMs, rules) });
   if (call.outcome === 'done' && call.kind === 'put') return [created(call.value, call.ttlMs)];
@@ -199,13 +180,7 @@ function statesAfter(state: State, call: MapCall, group: readonly MapCall[], rul
   switch (call.kind) {
     case 'touch': {
       if (call.result === false) return ifGone(gone);
-      const touched = { ...state, ...expiryOf(call, call.ttlMs, rules) };
-      // An update can't keep an expiration time that it hasn't seen.
-      const mayBeMissed =
-        allowed.has('overlapped-touch') &&
-        policy !== 'linearizable' &&
-        group.some(({ kind }) => kind === 'replace');
-      return mayBeMissed ? ifLive(touched, state) : ifLive(touched);
+      return ifLive({ ...state, ...expiryOf(call, call.ttlMs, rules) });
     }
     case 'replace':
       return [{ ...state, value: call.value }];

@@ -1,6 +1,6 @@
 /**
  * A touch needs time to reach a quorum. If the old expiry passed first, a reader could find the value absent, and the value would then
- * come back. An expiry is therefore final shortly before it passes.
+ * come back. An expiry is therefore final shortly before it passes (ADR 37).
  */
 
 const marginMicrosMax = 1_000_000;

@@ -147,15 +147,6 @@ export function clearEndedFields(fields: Fields, recreated: Fields, isKnown: Has
   return clearFields(trimmed, [], (dot) => !isKnown(dot));
 }
 
-/** Returns true if the change offers a number to a maximum or minimum that already has a better one. */
-export function keepsOldExtremum(fields: Fields, change: Change): boolean {
-  if (change.type !== 'atLeast' && change.type !== 'atMost') return false;
-  const found = fields[positionOf(fields, change)];
-  if (found === undefined || !isSameField(found, change)) return false;
-  const held = typeOf(found).valueOf(found.state) as bigint;
-  return change.type === 'atLeast' ? held > change.change : held < change.change;
-}
-
 /**
  * Returns true if the change removes only what the client has seen. A removal from a once-set doesn't
  * qualify, because it is unconditional.
