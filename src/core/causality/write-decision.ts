@@ -1,6 +1,7 @@
 /** Decides a client's write of any kind, from the coordinating replica's record. */
 
 import { exists, isCounter } from '../crdt/fields.ts';
+import { mayHaveRead } from '../crdt/removed-counters.ts';
 import { decideRewind } from './coordinated-rewind.ts';
 import { decideTouch } from './coordinated-touch.ts';
 import { decideUpdate, withOthers } from './coordinated-update.ts';
@@ -71,7 +72,7 @@ function unlessCounterRemains(
   const counters = record.state?.fields.filter((field) => exists(field) && isCounter(field)) ?? [];
   if (counters.length === 0 || !hasLiveState(record, nowMicros)) return decision;
   const seen = withKnownEpochs(causality.context, local.clock);
-  const wasRead = counters.some(({ dots }) => dots.some((dot) => contextCovers(seen, dot)));
+  const wasRead = counters.some((field) => mayHaveRead(field, (dot) => contextCovers(seen, dot)));
   return wasRead || removesNothing(local, record, nowMicros)
     ? { kind: 'rejected', why: 'conflict' }
     : decision;

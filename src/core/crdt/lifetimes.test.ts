@@ -107,3 +107,15 @@ test('a deleted maximum does not return with concurrent lower numbers', () => {
     [50n],
   ]);
 });
+
+test('a delete does not mistake a counter that it has read for a new one', () => {
+  const [a, b] = pair();
+  a.write(update(undefined, count(1n, 'kept'), count(100n, 'removed')), 100, b);
+  b.write(update(undefined, { path: [Buffer.from('removed')], type: 'remove' }), 200, undefined);
+  a.write(update(undefined, count(10n, 'removed')), 200, undefined);
+  b.take(a.record);
+  const stale = deletion(b);
+  a.write(update(undefined, count(1n, 'removed')), 300, undefined);
+  b.take(a.record);
+  expect(() => b.write(stale, 400, a)).toThrow('conflict');
+});

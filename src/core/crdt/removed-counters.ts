@@ -18,7 +18,7 @@ import {
   covers,
   type VectorClock,
 } from '../causality/clocks.ts';
-import type { Clocks } from './data-type.ts';
+import type { Clocks, HasSeen } from './data-type.ts';
 import { noDots } from './dot-store.ts';
 import { isLifetimeMarker } from './ended-lifetime.ts';
 import {
@@ -89,6 +89,18 @@ export function mergeEndedFields(a: Fields, b: Fields, clocks: Clocks): Fields {
     mergeFields(known(a, clocks.a, b, clocks.b), known(b, clocks.b, a, clocks.a), clocks),
     a,
   );
+}
+
+/**
+ * Returns true if a client may have read a part of the counter's count. A counter keeps the first dot of each actor, but a concurrent removal
+ * takes that dot away, so any write of an actor whose row has been removed counts too.
+ */
+export function mayHaveRead(field: Field, hasSeen: HasSeen): boolean {
+  const wasRemoved = (row: Row): boolean =>
+    row.removed > 0n &&
+    row.counted > row.removed &&
+    hasSeen({ replica: row.replica, epoch: row.epoch, counter: 1 });
+  return field.dots.some(hasSeen) || rowListsOf(field).some((rows) => rows.some(wasRemoved));
 }
 
 /** Returns the sum of one counter's parts in two lifetimes. */
