@@ -16,7 +16,8 @@ export const brokenClocks: readonly BrokenVersion[] = [
       {
         file: clusterTime,
         was: 'if (this.#votes.size === 0) {',
-        becomes: 'if (this.#votes.size === 0 || this.#voters.machines.size < 2) {',
+        becomes:
+          'if (this.#voters.machines.size < 2) this.#votes.clear(), (this.#firstMachines = new Set());\nif (this.#votes.size === 0) {',
       },
     ],
   },

@@ -337,7 +337,9 @@ const rareHeartbeats = {
 
 test('a paused node learns the time from the responses to a quorum read', async () => {
   cluster = await SimulatedCluster.start({ settings: rareHeartbeats });
-  await cluster.put('n1', 'k', 'v', { ...ttl(2), ...at('all') });
+  // The other replicas would replace a plain value with a tombstone as soon as it expires.
+  await cluster.node('n1').keyValue.update({ key: keyOf('k'), changes: increment(), ttl: { seconds: 2 } });
+  await cluster.inSync('k');
   await pause();
   expect(await cluster.get('n3', 'k')).toEqual([]);
 });
