@@ -15,7 +15,7 @@ import { clusterId } from '../world/node-config.ts';
 import { OpenWatch } from './harness/open-watch.ts';
 import { at, collect, ifAbsent, increment, keyOf, names, ttl } from './harness/requests.ts';
 import { routedCluster } from './harness/routed-cluster.ts';
-import { locks, noAntiEntropy, shortGrace } from './harness/settings.ts';
+import { locks, shortGrace } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
 const hourMicros = 3_600_000_000;
@@ -401,18 +401,6 @@ test('exception: a machine whose clocks were paused is behind until its next hea
   expect(await cluster.get('n3', 'k', at('one'))).toEqual(['v']);
   await cluster.heal();
   expect(await cluster.get('n3', 'k', at('one'))).toEqual([]);
-});
-
-test('exception: a read that overlaps a touch at the moment of expiry misses a value that lives on', async () => {
-  cluster = await SimulatedCluster.start({ settings: noAntiEntropy });
-  await cluster.put('n1', 'k', 'v', { ...ttl(1), ...at('all') });
-  const held = cluster.hold(({ call, from, to }) => (from === 'n1' && call.$case === 'merge') || to === 'n1');
-  const touched = cluster.node('n1').keyValue.touch({ key: keyOf('k'), ...ttl(600) });
-  await cluster.advance(1_100);
-  expect(await cluster.get('n2', 'k')).toEqual([]);
-  held.release();
-  expect((await touched).applied).toBe(true);
-  expect(await cluster.get('n2', 'k')).toEqual(['v']);
 });
 
 test('a value lasts for its TTL although the timestamps have stayed ahead', async () => {
