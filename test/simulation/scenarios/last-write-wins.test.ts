@@ -43,6 +43,10 @@ async function putInFuture(cluster: SimulatedCluster, missing = 'n3', more = {})
   await moveClocks(-hourMicros);
   await cluster.heal();
   isLost = false;
+  // One end of an idle connection can give up on it just after the cut, which the other end learns only from its next call.
+  await cluster.advance(5_000);
+  for (const { id } of cluster.nodes)
+    await cluster.eventually(() => cluster.get(id, 'latest:unused', at('all')));
   expect(cluster.holders(key)).not.toContain(missing);
 }
 

@@ -41,7 +41,7 @@ test('a new cluster serves quorums of shared buckets only after every region has
   await cluster.start('eu');
   await expectSyncing(cluster, 'eu1', 'us1, us2');
   await expect(cluster.put('eu1', 'k', 'rejected')).rejects.toThrow('eu1 has a new data directory');
-  await cluster.put('eu1', 'k', 'early', at('local-one'));
+  await cluster.put('eu1', 'k', 'early', at('one'));
   await cluster.put('eu1', 'patients:k', 'early');
   expect(await cluster.get('eu1', 'patients:k')).toEqual(['early']);
 
@@ -77,7 +77,7 @@ test('a region with empty disks rejects reads and scans, even after another rest
   await cluster.cut('us');
   cluster.traffic.blockedChannels.clear();
   await expectSyncing(cluster, 'us1', 'eu1, eu2');
-  await cluster.put('us1', 'new', 'v', at('local-one'));
+  await cluster.put('us1', 'new', 'v', at('one'));
 
   await cluster.restart('us');
   await expectSyncing(cluster, 'us1', 'eu1, eu2');
