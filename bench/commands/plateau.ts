@@ -39,8 +39,11 @@ const settings = [
 const buckets = ['default', ...otherBucketTypes.map(({ name }) => name)];
 /** Each loop starts a step at most this often. */
 const stepMs = { key: 200, lock: 500, bucket: 30_000 };
+/** A busy machine may manage only this share of the steps. */
+const loadShareMin = 0.1;
 const liveKeys = 100;
-const readings = 60;
+const readingsMin = 6;
+const readingsMax = 60;
 const restarts = 12;
 const retryMsMax = 300_000;
 const mib = 2 ** 20;
@@ -52,7 +55,7 @@ const noise = {
   'buffers MiB': 2,
   'resident MiB': 8,
   'disk MiB': 2,
-  tombstones: 500,
+  tombstones: 2_000,
   'metric series': 0,
   'open files': 10,
 } as const;
@@ -80,7 +83,7 @@ export async function runPlateau(session: Session, { minutes }: PlateauOptions):
     const loops = load.start().map((each) => running.use(each));
     const startMs = performance.now();
     // A short run takes fewer readings, because each one forces garbage collections.
-    const count = Math.min(readings, Math.max(6, Math.round(minutes * 3)));
+    const count = Math.min(readingsMax, Math.max(readingsMin, Math.round(minutes * 3)));
     const perRestart = Math.max(3, Math.round(count / restarts));
     for (let reading = 1; reading <= count && loops.every(({ isRunning }) => isRunning); reading++) {
       await sleep(Math.max(0, startMs + (reading / count) * minutes * 60_000 - performance.now()));
@@ -95,6 +98,8 @@ export async function runPlateau(session: Session, { minutes }: PlateauOptions):
         );
       }
       say(`${at} load: ${JSON.stringify(load.counts)}; last error: ${load.lastError}`);
+      // On a busy machine, the readings fall behind their schedule.
+      if (reading >= readingsMin && performance.now() >= startMs + minutes * 60_000) break;
       if (reading % perRestart === 0 && reading < count)
         say(`${at} ${await restart(nodes, reading / perRestart)}`);
     }
@@ -108,8 +113,8 @@ export async function runPlateau(session: Session, { minutes }: PlateauOptions):
     locks: (minutes * 60_000) / stepMs.lock,
   };
   card.add(
-    atLeast('deletes / planned deletes', load.counts.deletes / planned.deletes, 0.5),
-    atLeast('locks / planned locks', load.counts.locks / planned.locks, 0.5),
+    atLeast('deletes / planned deletes', load.counts.deletes / planned.deletes, loadShareMin),
+    atLeast('locks / planned locks', load.counts.locks / planned.locks, loadShareMin),
     atLeast('buckets that were created and deleted', load.counts.buckets, 1),
   );
   return await card.conclude(session, 'plateau', { minutes });

@@ -82,7 +82,7 @@ test('collection takes a small share of the time while clients are active', asyn
   await cluster.until(() => collectedBy(cluster) > 0);
   const startMs = cluster.nowMs;
   while (collectedBy(cluster) < keys.length) await cluster.put('n1', 'busy', 'v');
-  // An idle cluster needs about 200 ms.
+  // An idle cluster needs a fraction of this time.
   expect(cluster.nowMs - startMs).toBeGreaterThan(800);
 });
 
