@@ -1,4 +1,4 @@
-/** Bugs in durable epochs, and in the stored progress of tombstone collection and vector clock compaction. */
+/** Bugs in durable epochs, in the pace of tombstone collection, and in the progress that a node stores. */
 
 import type { BrokenVersion } from './broken-version.ts';
 
@@ -7,7 +7,10 @@ const replica = 'src/replica/replica.ts';
 const identity = 'src/storage/stores/open-identity-store.ts';
 const closing = 'src/repair/epoch-closing.ts';
 const exchanges = 'src/repair/anti-entropy/exchange-log.ts';
+const collection = 'src/repair/tombstones/tombstone-collection.ts';
+const pace = 'src/repair/core/collection-pace.ts';
 
+const paceTest = 'test/simulation/scenarios/tombstone-pace.test.ts';
 const crashLoop = 'test/simulation/scenarios/crash-loop.test.ts';
 const heldWrites = 'src/replica/held-writes.test.ts';
 const identityTest = 'src/storage/stores/identity-store.test.ts';
@@ -127,5 +130,43 @@ export const brokenCleanup: readonly BrokenVersion[] = [
         becomes: 'JSON.stringify({ ...coverage, bucketsSinceMs: [] })',
       },
     ],
+  },
+  {
+    name: 'tombstones-collected-one-by-one',
+    bug: 'each linearizable tombstone waits for the round trips of the one before it',
+    repeats: 'earlier releases of Kindred',
+    caughtBy: paceTest,
+    patches: [
+      { file: collection, was: 'const burstEntries = 32;', becomes: 'const burstEntries = 1;' },
+      { file: collection, was: 'isBusy ||= admission.requests > 0;', becomes: 'await bursts.at(-1);' },
+    ],
+  },
+  {
+    name: 'deletes-earn-no-credit',
+    bug: 'a busy node throttles collection below the rate at which its clients create tombstones',
+    repeats: 'Cassandra: compaction that is throttled below the write rate',
+    caughtBy: paceTest,
+    patches: [{ file: pace, was: 'const creditPerTombstone = 4;', becomes: 'const creditPerTombstone = 0;' }],
+  },
+  {
+    name: 'collection-never-yields',
+    bug: 'a backlog of tombstones is collected at full speed while clients are active',
+    repeats: 'etcd: compaction of a large backlog stalls requests',
+    caughtBy: paceTest,
+    patches: [{ file: pace, was: 'const busyShare = 1 / 32;', becomes: 'const busyShare = 1;' }],
+  },
+  {
+    name: 'restart-postpones-collection',
+    bug: 'the first pass always waits for a whole interval, so a node that restarts often never collects',
+    repeats: 'earlier releases of Kindred',
+    caughtBy: paceTest,
+    patches: [{ file: collection, was: ' - (runningMs() % this.#passMs)', becomes: '' }],
+  },
+  {
+    name: 'new-bucket-discards-exchanges',
+    bug: 'a new bucket starts the wait for tombstone collection over',
+    repeats: 'earlier releases of Kindred, after a restart',
+    caughtBy: paceTest,
+    patches: [{ file: exchanges, was: 'this.followMap(true)', becomes: 'this.followMap(false)' }],
   },
 ];
