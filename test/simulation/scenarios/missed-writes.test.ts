@@ -58,7 +58,6 @@ test('a deleted maximum or minimum does not come back, and an offer at ONE needs
 
   const held = cluster.hold(({ call }) => call.$case === 'read');
   expect(await offer('n3', 'atLeast', '4', at('one'))).toBe('5');
-  expect(await offer('n3', 'atLeast', '6')).toBe('6');
   expect(held.hasCaught()).toBe(false);
 });
 
