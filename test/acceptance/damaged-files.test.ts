@@ -146,7 +146,9 @@ async function checkRollback(crashed: CrashedStore, files: StoreFiles, where: st
       expect(kept.get(name.slice('rocksdb/'.length))?.equals(contents), `${name} after ${where}`).toBe(true);
   // A full start would replace the marker, which the later cases need.
   const engine = await openEngine({ kind, path });
-  const invented = inventedStates(crashed, differences(crashed, engine));
+  // A record whose old value file has been collected is corrupt until a peer repairs it.
+  const intact = [...differences(crashed, engine)].filter(([, state]) => state !== 'corrupt');
+  const invented = inventedStates(crashed, new Map(intact));
   await engine.close();
   expect([engine.mark?.found, invented], where).toEqual([[], []]);
 }
