@@ -23,15 +23,22 @@ export function despiteLosses(
   });
 }
 
+export function hasLostMajority(
+  key: Pick<KeyHistory, 'bucket' | 'key' | 'currentReplicas' | 'formerReplicas' | 'replicasLeast'>,
+  run: Pick<RunHistory, 'memoryLosses'>,
+): boolean {
+  const lostDisks = lossesOfReplicas(key, run).filter(({ lost }) => lost !== 'unsynced');
+  const replicas = key.replicasLeast ?? key.currentReplicas.length;
+  return new Set(lostDisks.map(({ node }) => node)).size >= quorumOf(replicas);
+}
+
 function exemptionOf(violation: Violation, key: KeyHistory, run: RunHistory): ExemptionName | undefined {
   const losses = lossesOfReplicas(key, run);
   const attempts = key.attempts.filter(({ id }) => violation.attempts.includes(id));
-  const replicas = key.replicasLeast ?? key.currentReplicas.length;
-  const lostDisks = new Set(losses.filter(({ lost }) => lost !== 'unsynced').map(({ node }) => node));
   const lostPower = losses.some(({ lost }) => lost === 'unsynced');
   if (attempts.some((attempt) => isWeak(key, attempt)) || (lostPower && key.attempts.some(isUnsynced)))
     return 'weaker-settings';
-  if (lostDisks.size >= quorumOf(replicas)) return 'lost-disks';
+  if (hasLostMajority(key, run)) return 'lost-disks';
   if (key.placements !== undefined && attempts.some(({ level }) => isLocal(level))) return 'local-level';
   return losses.some(({ lost }) => lost === 'recent') ? 'earlier-directory' : undefined;
 }

@@ -18,10 +18,11 @@ test('a removal clears earlier additions but not later ones', () => {
   for (const removed of [0, 2]) expect(problems(updates, 2, removed)).toHaveLength(1);
 });
 
-test('a returning replica may bring back only retried attempts', () => {
+test('a retried addition counts once, and stays removed', () => {
   const updates = [attempt('a', 1, 2), attempt(undefined, 3), attempt('b', 5)];
-  expect(problems(updates, 3, 2)).toEqual([]);
-  expect(problems(updates, 3, 3)).toHaveLength(1);
+  expect(problems(updates, 2, 1)).toEqual([]);
+  expect(problems(updates, 3, 1)).toHaveLength(1);
+  expect(problems(updates, 2, 2)).toHaveLength(1);
 });
 
 test('reports a lost addition', () => {

@@ -1,12 +1,11 @@
 /**
  * Checks CRDT values (docs/develop/data-types.md). An acknowledged update is never lost, an update reported as NOT_APPLIED never
- * counts, and each update is atomic. An update counts exactly once without retries, and at most once per attempt with retries. A
- * removal clears everything acknowledged before it and nothing after it.
+ * counts, and each update is atomic. An update counts exactly once, however often it is retried. A removal
+ * clears everything acknowledged before it and nothing after it.
  *
  * The clients are in test/workload/profiles/updater-profile.ts.
  */
 
-import { isExempt } from './exemptions.ts';
 import type { Violation } from './history.ts';
 import type { Request } from './regional-quorums.ts';
 
@@ -55,9 +54,7 @@ export function updatesCount(
   );
   if (wrong.length > 0) problems.push(`additions reported as not applied were counted: ${wrong.join(', ')}`);
   if (count !== up) problems.push(`counters that were updated together differ: ${count} and ${up}`);
-  const repeats = [...members].reduce((sum, member) => sum + (possible.get(member)?.attempts ?? 1) - 1, 0);
-  if (!isWithin(count, members.size, members.size, repeats))
-    problems.push(`the counter is ${count} after ${members.size} additions with ${repeats} retries`);
+  if (count !== members.size) problems.push(`the counter is ${count} after ${members.size} additions`);
   problems.push(...removalProblems(updates, members, removed));
   return problems.map((message) => ({ checker: 'updates-count', message, bucket, key, attempts: [], atMs }));
 }
@@ -79,15 +76,9 @@ function removalProblems(
     done.some((removal) => addition.returnedMs < removal.invokedMs && overlap(addition, removal));
   const additions = updates.filter(({ member }) => member !== undefined && members.has(member));
   const least = additions.filter(isAfterAll).length;
-  // A removal has seen the acknowledged attempt, but a replica that was down may still hold the other attempts.
   const most = additions.filter((addition) => !isBeforeOne(addition)).length;
-  const repeats = additions.reduce((sum, { attempts }) => sum + attempts - 1, 0);
-  if (isWithin(value, least, most, repeats)) return [];
-  return [`the removed counter is ${value}, but must be from ${least} to ${most + repeats}`];
-}
-
-function isWithin(value: number, least: number, most: number, repeats: number): boolean {
-  return value >= least && (value <= most || isExempt('retried-update', value <= most + repeats));
+  if (value >= least && value <= most) return [];
+  return [`the removed counter is ${value}, but must be from ${least} to ${most}`];
 }
 
 /** Returns true if the quorums of two updates must share a replica. A retry may have been resolved to another region's attempt. */

@@ -1,6 +1,7 @@
 /**
  * Runs the clients that work alongside the main workload: watchers, scanners, exporters, range deleters, lock holders, resenders,
- * transactors, backups, TTL counters, a restorer, copies of disks, the monitors of regions, and the clients for quotas, roles and small disks.
+ * plain stubs, transactors, backups, TTL counters, a restorer, copies of disks, the monitors of regions, and the clients for quotas,
+ * roles and small disks.
  */
 
 import type { RunHistory, Violation } from '../checkers/history.ts';
@@ -10,6 +11,7 @@ import { DiskCopies } from './disk-copies.ts';
 import { Exporters } from './exporters.ts';
 import { LimitClients } from './limit-clients.ts';
 import { LockHolders } from './lock-holders.ts';
+import { PlainStubs } from './plain-stubs.ts';
 import { RangeDeleters } from './range-deleters.ts';
 import { RegionMonitors } from './region-monitors.ts';
 import { Resenders } from './resenders.ts';
@@ -29,6 +31,7 @@ export class Onlookers {
   readonly #rangeDeleters: RangeDeleters;
   readonly lockHolders: LockHolders;
   readonly #resenders: Resenders;
+  readonly #plainStubs: PlainStubs;
   readonly #transactors: Transactors;
   readonly #ttlCounters: TtlCounters;
   readonly #restorer: Restorer;
@@ -43,6 +46,7 @@ export class Onlookers {
     this.#rangeDeleters = new RangeDeleters(dependencies);
     this.lockHolders = new LockHolders(dependencies);
     this.#resenders = new Resenders(dependencies);
+    this.#plainStubs = new PlainStubs(dependencies);
     this.#transactors = new Transactors(dependencies);
     this.backups = new Backups(dependencies);
     this.completeBackups = new CompleteBackups(dependencies);
@@ -59,6 +63,7 @@ export class Onlookers {
     this.#rangeDeleters.start();
     this.lockHolders.start();
     this.#resenders.start();
+    this.#plainStubs.start();
     this.#transactors.start();
     this.backups.start();
     this.completeBackups.start();
@@ -79,6 +84,7 @@ export class Onlookers {
     await this.#rangeDeleters.stop();
     await this.lockHolders.stop();
     await this.#resenders.stop();
+    await this.#plainStubs.stop();
     await this.#transactors.stop();
     await this.backups.stop();
     await this.completeBackups.stop();
@@ -96,6 +102,7 @@ export class Onlookers {
       ...(await this.#rangeDeleters.end()),
       ...this.lockHolders.end(),
       ...this.#resenders.end(),
+      ...(await this.#plainStubs.end()),
       ...this.#transactors.end(),
       ...this.backups.end(),
       ...this.completeBackups.end(),

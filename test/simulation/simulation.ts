@@ -28,6 +28,7 @@ import { SimulatedEnv } from './kernel/simulated-env.ts';
 import type { Trace } from './kernel/trace.ts';
 import { endLinearizable } from './linearizable-ending.ts';
 import { Onlookers } from './onlookers.ts';
+import { plainStubKeys } from './plain-stubs.ts';
 import { isLinearizable, type KeyName, pathOf, type SeedPlan, type UsersPlan } from './plan/seed-plan.ts';
 import type { RunCounts, SeedResult } from './seed-result.ts';
 import { ttlCounterKeys } from './ttl-counters.ts';
@@ -224,6 +225,7 @@ class Simulation {
     await this.#convergence([
       ...onlookers.limits.keys,
       ...onlookers.completeBackups.keys,
+      ...plainStubKeys(this.#plan),
       ...ttlCounterKeys(this.#plan.ttlCounters),
     ]).run();
     healthy();

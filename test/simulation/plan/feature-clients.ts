@@ -32,6 +32,15 @@ export function withLockHolders(random: SeededRandom, plan: SeedPlan): SeedPlan 
   return { ...plan, profile: 'locks', clients, faults, lockHolders: random.between(2, 6) };
 }
 
+/** Adds plain stubs for every bucket type. The seeds are short and have few other clients, so that many can run. */
+export function withPlainStubs(random: SeededRandom, plan: SeedPlan): SeedPlan {
+  const others = plan.clients.filter(({ profile }) => profile !== 'updater').slice(0, 1);
+  const clients = [...drawLinearizers(random, plan).slice(0, 1), ...others];
+  const partitions = Math.min(16, plan.partitions);
+  const { trial: _trial, ...rest } = withUpdaters(random, { ...plan, clients, partitions }, 1);
+  return { ...hurried(rest), profile: 'stubs', plainStubs: true };
+}
+
 function drawLinearizers(random: SeededRandom, plan: SeedPlan): readonly ClientPlan[] {
   const keys = Array.from({ length: random.between(2, 4) }, (_, index) => ({
     bucket: linearizableBucket.name,

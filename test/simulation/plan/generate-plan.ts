@@ -17,7 +17,13 @@ import {
   isReconfiguration,
   reconfigurationProfiles,
 } from './draw-reconfiguration.ts';
-import { withAllClients, withLinearizers, withLockHolders, withUpdaters } from './feature-clients.ts';
+import {
+  withAllClients,
+  withLinearizers,
+  withLockHolders,
+  withPlainStubs,
+  withUpdaters,
+} from './feature-clients.ts';
 import { foundingPlanOf } from './founding-plan.ts';
 import { withLateFounder } from './late-founder.ts';
 import { storyOf, withStory } from './linearizable-stories.ts';
@@ -67,6 +73,7 @@ const exportingStream = 0x1_0000_0000 * 0x6578;
 const deletingStream = 0x1_0000_0000 * 0x6465;
 const lockingStream = 0x1_0000_0000 * 0x6c6f;
 const restoringStream = 0x1_0000_0000 * 0x7273;
+const stubsStream = 0x1_0000_0000 * 0x7062;
 const everythingStream = 0x1_0000_0000 * 0x616c;
 /** Earlier seeds keep the plans that detect planted bugs. */
 const firstSeedWithUpdates = 1_000;
@@ -110,6 +117,17 @@ const stories: readonly PlanProfile[] = [
   'slow-peers',
   'deletes',
   ...reconfigurationProfiles,
+];
+
+/** `undefined` stands for the seeds that draw their profile. */
+const profilesWithStubs: readonly (PlanProfile | undefined)[] = [
+  undefined,
+  'regions',
+  'machines',
+  'combinations',
+  'restores',
+  'clock-steps',
+  'slow-nodes',
 ];
 
 /** Weighted toward deletes. */
@@ -163,7 +181,13 @@ const rarePathMax: Readonly<Record<Exclude<RarePath, LaterPath>, number>> = {
 
 /** Returns the seed's deterministic plan. `about` overrides its profile. */
 export function planOf(seed: number, about?: PlanProfile): SeedPlan {
-  return withCaches(withAbandonedEntries(profilePlanOf(seed, about)));
+  const plan = withCaches(withAbandonedEntries(profilePlanOf(seed, about)));
+  // Each write of a plan that counts the copies between regions must be sent once.
+  const hasStubs =
+    seed >= firstSeedWithUpdates &&
+    profilesWithStubs.includes(about) &&
+    plan.regions?.countsWanCopies !== true;
+  return hasStubs ? { ...plan, plainStubs: true } : plan;
 }
 
 function profilePlanOf(seed: number, about: PlanProfile | undefined): SeedPlan {
@@ -180,6 +204,10 @@ function profilePlanOf(seed: number, about: PlanProfile | undefined): SeedPlan {
     const random = new SeededRandom(seed + everythingStream);
     const plan = planOf(seed, random.pick(stories.filter((story) => story !== 'deletes')));
     return withMoves(withAllClients(random, plan), 30);
+  }
+  if (about === 'stubs') {
+    const random = new SeededRandom(seed + stubsStream);
+    return withPlainStubs(random, planOf(seed, random.pick(stories.filter((story) => story !== 'deletes'))));
   }
   if (about === 'addresses') {
     const story = new SeededRandom(seed + addressesStream).pick(stories);
@@ -313,6 +341,7 @@ function drawFaultsOf(
     case 'addresses':
     case 'clock-steps':
     case 'slow-nodes':
+    case 'stubs':
     case 'regions':
     case 'combinations':
     case 'machines':

@@ -109,6 +109,7 @@ const planProfile = z.enum([
   'addresses',
   'clock-steps',
   'slow-nodes',
+  'stubs',
   'transactions',
   'backups',
   'combinations',
@@ -208,6 +209,7 @@ const plan = z.strictObject({
   backupWriters: z.number().int().min(1).max(9).optional(),
   transactors: z.number().int().min(1).max(9).optional(),
   resenders: z.number().int().min(1).max(9).optional(),
+  plainStubs: z.boolean().optional(),
   diskCopies: z
     .strictObject({ atMs: count, belowFileSystem: z.boolean(), separates: z.boolean() })
     .optional(),

@@ -32,6 +32,7 @@ type Drawn = Exclude<
   | 'addresses'
   | 'clock-steps'
   | 'slow-nodes'
+  | 'stubs'
   | 'regions'
   | 'combinations'
   | 'machines'

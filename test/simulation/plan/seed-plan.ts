@@ -43,6 +43,8 @@ export interface SeedPlan {
   readonly lockHolders?: number | undefined;
   /** The number of clients that abandon slow writes and resend them. */
   readonly resenders?: number | undefined;
+  /** True if clients without a library send each request ID to several nodes. */
+  readonly plainStubs?: boolean | undefined;
   /** The number of clients that run transactions. */
   readonly transactors?: number | undefined;
   /** The number of clients that run transactions while an operator takes backups. */
@@ -247,6 +249,7 @@ export type PlanProfile =
   | 'addresses'
   | 'clock-steps'
   | 'slow-nodes'
+  | 'stubs'
   | 'transactions'
   | 'backups'
   | 'combinations'
