@@ -188,6 +188,9 @@ test('a put must not lose to a write that finished before it started', () => {
   const lost = [expect.stringMatching(/^put 2 of "v2".* a later timestamp/)];
   expect(violations(outranked().rest('a1 b1', [outranking]))).toEqual(lost);
   expect(violations(outranked().read(20, 21, 'a1 b1', [outranking]))).toEqual(lost);
+  const retried = outranked().put('v2', 16, 18, 'b1', { write: 2 });
+  expect(violations(retried.rest('a1 b1', [outranking]))).not.toEqual([]);
+  expect(violations(outranked().loss('n1', 7, 'everything').rest('a1 b1', [outranking]))).toEqual(lost);
   expect(violations(outranked().read(14, 21, 'a1 b1', [outranking]))).toEqual([]);
   expect(violations(outranked({ returnedMs: 12 }).rest('a1 b1', [outranking]))).toEqual([]);
 });
@@ -203,8 +206,11 @@ test('a put must not lose to a delete that finished before it started', () => {
 });
 
 test.each([
-  ['is retried', 'later-timestamp', outranked().put('v2', 16, 18, 'b1', { write: 2 })],
-  ['meets a replaced disk', 'later-timestamp', outranked().loss('n1', 7, 'everything')],
+  [
+    'meets two replaced disks',
+    'lost-disks',
+    outranked().loss('n1', 7, 'everything').loss('n2', 7, 'everything'),
+  ],
   ['follows a write at ONE', 'weaker-settings', outranked({ level: 'one' })],
   ['is written at ONE', 'weaker-settings', outranked({}, { level: 'one' })],
 ])('a put that %s may lose to an earlier write, which counts as %s', (_, name, history) => {

@@ -38,27 +38,29 @@ test.each(Object.entries(exemptions))(
 test('counts an exemption only if it excuses something, and only once', () => {
   takeUses();
   const violations = withExemptions(['wrong-clock', 'late-expiry'], (allowed) => {
-    isExempt('retried-write');
-    isExempt('retried-update', false);
+    isExempt('lost-disks');
+    isExempt('unknown-touch', false);
     return allowed.has('late-expiry') ? ['lost'] : ['lost', 'late'];
   });
   expect(violations).toEqual(['lost']);
-  expect(takeUses()).toEqual({ ...noUses(), 'late-expiry': 1, 'retried-write': 1 });
+  expect(takeUses()).toEqual({ ...noUses(), 'late-expiry': 1, 'lost-disks': 1 });
   expect(takeUses()).toEqual(noUses());
 });
 
-test('one lost disk does not excuse a read that misses a quorum write, even during a membership change', () => {
-  const history = new HandMadeHistory({ formerReplicas: ['n4'] })
-    .put('v1', 0, 5, 'a1')
-    .loss('n1', 10, 'everything')
-    .read(20, 25, '', []);
-  expect(checkRun(history.run())).toMatchObject([{ checker: 'quorum-reads-never-go-back' }]);
-});
+test.each(['everything', 'recent'] as const)(
+  'one disk that loses %s does not excuse a read that misses a quorum write',
+  (lost) => {
+    const history = new HandMadeHistory({ formerReplicas: ['n4'] })
+      .put('v1', 0, 5, 'a1')
+      .loss('n1', 10, lost)
+      .read(20, 25, '', []);
+    expect(checkRun(history.run())).toMatchObject([{ checker: 'quorum-reads-never-go-back' }]);
+  },
+);
 
 test.each([
   ['weaker-settings', 'one', ['n1'], 'everything'],
   ['lost-disks', 'quorum', ['n1', 'n2'], 'everything'],
-  ['earlier-directory', 'quorum', ['n1'], 'recent'],
 ] as const)('counts a write that a read misses after a loss as %s', (name, level, nodes, lost) => {
   const history = new HandMadeHistory().put('v1', 0, 5, 'a1', { level });
   for (const node of nodes) history.loss(node, 10, lost);

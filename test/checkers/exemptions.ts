@@ -5,45 +5,23 @@
 
 /** The sentences are quoted without their links. */
 export const exemptions = {
-  'retried-update': {
-    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
-    sentence:
-      'A retried update can count twice, or bring back a removed set member, if a node fails or two attempts overlap.',
-  },
-  'crdt-expiry': {
-    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
-    sentence:
-      'A CRDT with a TTL can lose increments after a late touch, or on a replica that missed a delete.',
-  },
-  'retried-write': {
-    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
-    sentence: 'In rare cases, a retried write is stored twice.',
-  },
-  'later-timestamp': {
-    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
-    sentence:
-      'A last-write-wins put can lose to an earlier write with a later timestamp if the put is retried, or if a replica has lost that write with its disk.',
-  },
   'second-stamp': {
     link: 'docs/reference/replication.md#blind-writes',
     sentence: 'Such a put crosses into each other region twice.',
   },
   'wrong-clock': {
-    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
-    sentence: 'A wrong clock shifts expiry by more than a round trip only if no majority overrules it.',
+    link: 'docs/guarantees.md#assumptions',
+    sentence: 'A majority of wrong clocks, or the only clock, looks like time passing.',
   },
   'heartbeat-trip': {
     link: 'docs/reference/nodes.md#the-clusters-time',
     sentence:
       "One wrong clock among three or more therefore changes expiry by at most a heartbeat's round trip.",
   },
-  'overlapped-touch': {
-    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
-    sentence: 'A write that overlaps a touch can set the expiry instead of it.',
-  },
-  'touch-at-expiry': {
-    link: 'docs/guarantees.md#sibling-and-last-write-wins-buckets',
-    sentence: 'A read that overlaps a touch can miss a value that expires at that moment, but lives on.',
+  'unknown-touch': {
+    link: 'docs/guarantees.md#assumptions',
+    sentence:
+      'Outside linearizable buckets, a touch with an unknown outcome can revive a value that a read has found expired.',
   },
   'leader-change': {
     link: 'docs/guarantees.md#linearizable-buckets',
@@ -54,11 +32,12 @@ export const exemptions = {
     sentence: 'Responsive waiters get it in order, unless the leader changes.',
   },
   'late-expiry': {
-    link: 'docs/guarantees.md#linearizable-buckets',
-    sentence: 'A value or a lock can expire late if its replicas were down or received it late.',
+    link: 'docs/guarantees.md#assumptions',
+    sentence:
+      'A linearizable value or a lock can expire late if no reachable replica knows its full age, as after an outage of all nodes.',
   },
   'lost-disks': {
-    link: 'docs/guarantees.md#all-buckets',
+    link: 'docs/guarantees.md#assumptions',
     sentence:
       "If you lose a majority of a key's disks, you can lose acknowledged writes, and a transaction can remain partly applied.",
   },
@@ -76,17 +55,12 @@ export const exemptions = {
       'A replica that has forgotten the request ID of a replaced write reports that it has no such attempt.',
   },
   'weaker-settings': {
-    link: 'docs/guarantees.md#guarantees-and-compatibility',
+    link: 'docs/guarantees.md#assumptions',
     sentence: 'Weaker levels and durability modes and sloppy quorums can hide or lose writes.',
   },
   'local-level': {
-    link: 'docs/guarantees.md#guarantees-and-compatibility',
+    link: 'docs/guarantees.md#assumptions',
     sentence: 'Regions have their own guarantees.',
-  },
-  'earlier-directory': {
-    link: 'docs/guarantees.md#new-foreign-and-copied-disks',
-    sentence:
-      'A node that returns to an earlier data directory can make quorum reads miss writes, until it reaches a node that saw the other directory.',
   },
   'cluster-without-uid': {
     link: 'docs/operating/upgrading.md#limits-of-a-migrated-cluster',

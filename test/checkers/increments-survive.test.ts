@@ -9,14 +9,12 @@ import {
 const history: CounterHistory = {
   bucket: 'default',
   key: 'k',
-  createdMs: 1_000,
-  ttlMs: 2_000,
-  touchedMs: 2_000,
+  isTouched: true,
   increments: ['done', 'unknown', 'not-applied', 'done'],
 };
 
-function messages(count: number, more: Partial<CounterHistory> = {}, clockErrorMs = 100): string[] {
-  const violations = incrementsSurvive({ ...history, ...more }, { count, clockErrorMs, atMs: 9_000 });
+function messages(count: number, more: Partial<CounterHistory> = {}): string[] {
+  const violations = incrementsSurvive({ ...history, ...more }, { count, clockErrorMs: 100, atMs: 9_000 });
   return violations.map(({ message }) => message);
 }
 
@@ -24,7 +22,7 @@ test('an increment with an unknown outcome may or may not count', () => {
   expect([...messages(2), ...messages(3)]).toEqual([]);
 });
 
-test('reports a lost increment of a counter that was touched in time', () => {
+test('reports a lost increment of a counter that was touched', () => {
   expect(messages(1)).toEqual(['the counter never expired and had 2 acknowledged increments, but it is 1']);
 });
 
@@ -32,33 +30,27 @@ test('reports an increment that counts although it was not applied', () => {
   expect(messages(4)).toEqual(['the counter is 4, but at most 3 increments were applied']);
 });
 
-test('a counter may start over if the touch failed, or came too late for some clock', () => {
-  expect(messages(0, { touchedMs: Number.POSITIVE_INFINITY })).toEqual([]);
-  expect(messages(1, { touchedMs: 3_000 })).toEqual([]);
-  expect(messages(1, {}, 500)).toEqual([]);
+test('a counter may start over only if the touch failed', () => {
+  expect(messages(0, { isTouched: false })).toEqual([]);
 });
 
 const never = Number.POSITIVE_INFINITY;
 const reset: ResetHistory = {
   bucket: 'default',
   key: 'k',
-  oldTtlMs: 100_000,
-  newTtlMs: 200_000,
+  ttlMs: 200_000,
   resetMs: 2_000,
   overlapping: ['done', 'not-applied'],
   later: ['done', 'unknown', 'done'],
-  isResetSeen: true,
 };
 
 test.each<[string, Partial<ResetHistory>, count: number, expiresMs: number, problem: string | undefined]>([
   ['has the new TTL', {}, 4, 202_500, undefined],
-  ['only stale replicas have incremented', { isResetSeen: false }, 2, 102_000, undefined],
-  ['has no TTL anymore', { newTtlMs: never }, 2, never, undefined],
+  ['has no TTL anymore', { ttlMs: never }, 2, never, undefined],
   ['has lost an increment', {}, 1, 202_500, 'had 2 acknowledged increments'],
   ['has its old count', {}, 5, 202_500, 'at most 4 increments'],
   ['has the old TTL', {}, 2, 102_000, 'must last until 202000 ms'],
-  ['has the old expiration time', { isResetSeen: false }, 2, 101_000, 'must last until 101500 ms'],
-  ['never expires', { oldTtlMs: never }, 2, never, 'lasts forever'],
+  ['never expires', {}, 2, never, 'lasts forever'],
 ])('checks a reset counter that %s', (_, more, count, expiresMs, problem) => {
   const violations = resetSurvives(
     { ...reset, ...more },

@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { takeUses } from './exemptions.ts';
 import { type KeyAttempt, linearizableKeys } from './linearizable-keys.ts';
 
 function call(kind: KeyAttempt['kind'], invokedMs: number, more: Partial<KeyAttempt>): KeyAttempt {
@@ -8,16 +7,19 @@ function call(kind: KeyAttempt['kind'], invokedMs: number, more: Partial<KeyAtte
 }
 
 const read = (atMs: number, state: number) => call('read', atMs, { outcome: { kind: 'shows', state } });
-const rejected = call('put', 0, { write: 1, rejectedMs: 100 });
 
-test('a write that its retry has rejected was never visible before that retry', () => {
-  expect(linearizableKeys([rejected, read(50, 1)], 0)).toHaveLength(1);
+test('a write with an unknown outcome may take effect late, or never', () => {
+  const unknown = call('put', 0, { write: 1 });
+  expect(linearizableKeys([unknown, read(50, 0), read(150, 0)], 0)).toEqual([]);
+  expect(linearizableKeys([unknown, read(50, 0), read(150, 1)], 0)).toEqual([]);
 });
 
-test('a rejected write needs an exemption only if it takes effect afterward', () => {
-  takeUses();
+test('a write whose condition was false never takes effect', () => {
+  const rejected = call('put', 0, {
+    write: 1,
+    test: { kind: 'present' },
+    outcome: { kind: 'shows', state: 0 },
+  });
   expect(linearizableKeys([rejected, read(150, 0)], 0)).toEqual([]);
-  expect(takeUses()['attempt-in-network']).toBe(0);
-  expect(linearizableKeys([rejected, read(150, 1)], 0)).toEqual([]);
-  expect(takeUses()['attempt-in-network']).toBe(1);
+  expect(linearizableKeys([rejected, read(150, 1)], 0)).toHaveLength(1);
 });

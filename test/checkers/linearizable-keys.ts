@@ -7,7 +7,6 @@
  * A write with an unknown outcome may take effect later or never. The same applies to the deletion of an expired value.
  */
 
-import { isExempt } from './exemptions.ts';
 import type { Violation } from './history.ts';
 import { checkLinearizable, type SequentialModel, type TimedOperation } from './linearizability.ts';
 
@@ -35,8 +34,6 @@ export interface KeyAttempt {
   readonly ttlMs: number | undefined;
   readonly invokedMs: number;
   returnedMs: number;
-  /** When a retry was sent that rejected the write. This attempt can take effect only if it was still in the network then. */
-  rejectedMs?: number;
   /** `shows` is the result of a read, or the state in which a write was rejected. */
   outcome:
     | { readonly kind: 'unknown' | 'not-applied' }
@@ -108,13 +105,7 @@ export function checkLinearizableKeys(
   let undecided = 0;
   for (const ofKey of Map.groupBy(attempts, ({ bucket, key }) => `${bucket}/${key}`).values()) {
     violations.push(...unorderedRevisions(ofKey));
-    const unrejected = ofKey.filter(({ rejectedMs }) => rejectedMs === undefined);
-    let found = unexplained(unrejected, clockErrorMs);
-    if (found !== 'undecided' && found.length > 0 && unrejected.length < ofKey.length) {
-      const delayed = ofKey.map((one) => ({ ...one, invokedMs: one.rejectedMs ?? one.invokedMs }));
-      found = unexplained(delayed, clockErrorMs);
-      isExempt('attempt-in-network', found.length === 0);
-    }
+    const found = unexplained(ofKey, clockErrorMs);
     if (found === 'undecided') undecided++;
     else violations.push(...found);
   }

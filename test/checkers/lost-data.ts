@@ -39,8 +39,9 @@ function exemptionOf(violation: Violation, key: KeyHistory, run: RunHistory): Ex
   if (attempts.some((attempt) => isWeak(key, attempt)) || (lostPower && key.attempts.some(isUnsynced)))
     return 'weaker-settings';
   if (hasLostMajority(key, run)) return 'lost-disks';
-  if (key.placements !== undefined && attempts.some(({ level }) => isLocal(level))) return 'local-level';
-  return losses.some(({ lost }) => lost === 'recent') ? 'earlier-directory' : undefined;
+  return key.placements !== undefined && attempts.some(({ level }) => isLocal(level))
+    ? 'local-level'
+    : undefined;
 }
 
 function isWeak(key: KeyHistory, attempt: Attempt): boolean {

@@ -51,7 +51,7 @@ const lateMsMax = 1_000;
 /** A waiter loses its place 2 seconds after the leader last heard its put, whose response can take 600 ms. */
 const silentMsMin = 1_400;
 
-/** `mayBeLate` returns true if a fault has recently stopped a replica or delayed its messages. */
+/** `mayBeLate` returns true if recent faults may have left no reachable replica that knows the lock's full age. */
 export function oneLockHolder(
   { bucket, key, tenures, rejections }: LockHistory,
   mayBeLate: (atMs: number) => boolean,

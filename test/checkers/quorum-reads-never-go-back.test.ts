@@ -89,6 +89,16 @@ test('a read may show either attempt of a retried write', () => {
   expect(violations(history)).toEqual([]);
 });
 
+test('reports a retried write that is read again after it was superseded', () => {
+  const id = { write: 1, requestId: 'aa' };
+  const history = new HandMadeHistory()
+    .put('v1', 0, 5, 'a1', id)
+    .put('v1', 1, 5, undefined, id)
+    .read(6, 7, 'a1 b1', [{ dot: 'b1', value: 'v2' }])
+    .read(8, 9, 'a1 b1', [v1]);
+  expect(violations(history)).toEqual([expect.stringContaining('was superseded')]);
+});
+
 test('a disk that is rolled back between two reads excuses QUORUM but not ALL', () => {
   const lost = (level: 'quorum' | 'all', atMs: number): HandMadeHistory =>
     new HandMadeHistory()

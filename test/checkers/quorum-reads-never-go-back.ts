@@ -21,7 +21,6 @@ import { attemptText, violationOf } from './attempt-text.ts';
 import { coversParts } from './clock-floor.ts';
 import { withCollected } from './collected.ts';
 import { copiesOf, lossesOfReplicas } from './copies-left.ts';
-import { isExempt } from './exemptions.ts';
 import type { DotName, KeyHistory, RunHistory, Violation } from './history.ts';
 import { type DoneRead, type KnownVersions, knownVersions } from './known-versions.ts';
 import { checkLaterReads, type Source } from './later-reads.ts';
@@ -82,18 +81,14 @@ function shownAgain(
     const version = known.byDot.get(dot);
     // Deletions and expired values can be hidden without being superseded.
     if (version === undefined || version.mayBeHidden) continue;
-    // Without a disk observer, any retry may have left a second version.
-    const possible = run.omniscient ? known.byWrite : known.attemptsOf;
-    const isRetried = version.write !== undefined && (possible.get(version.write)?.length ?? 0) > 1;
     for (const read of repairing) {
       if (read.returnedMs > later.invokedMs) continue;
       if (!coversParts(read.outcome.context.clock, version.parts)) continue;
-      if (read.outcome.versions.some((shown) => shown.dot === dot)) continue;
+      // The attempts of a retried write share their value, and a read shows only one of them.
+      if (read.outcome.versions.some((shown) => shown.dot === dot || shown.value === version.value)) continue;
       const acked = responsesNeeded(key, read);
       const copies = { acked, synced: allSynced ? acked : 0 };
       if (!mustSee(key, losses, { attempt: read, copies }, later)) continue;
-      // A read shows only one of the versions of a retried write.
-      if (isExempt('retried-write', isRetried)) break;
       const message = `${attemptText(read)} saw that ${dot} was superseded, but ${attemptText(later)}, which started later, shows it`;
       violations.push(violationOf(name, key, [read, later], later.returnedMs, message));
       break;

@@ -3,24 +3,14 @@
  *
  * A read that starts after a write's acknowledgment and intersects its replicas (later-reads.ts) must not return a version that the
  * write had seen. At the end of the run, no replica may hold such a version, whatever the write's level. One surviving copy of the
- * write is enough, because replicas exchange whole records. Duplicates of a superseded request must be gone too, if the replica
- * that saw the superseded attempt has not restarted since. The same rules apply under last-write-wins, where a write is later than
- * everything it has seen (ADR 4).
+ * write is enough, because replicas exchange whole records. Duplicates of a superseded request must be gone too. The same
+ * rules apply under last-write-wins, where a write is later than everything it has seen (ADR 4).
  */
 
 import { attemptText, violationOf } from './attempt-text.ts';
 import { ClockFloor, partsOf } from './clock-floor.ts';
 import { copiesOf, lossesOfReplicas } from './copies-left.ts';
-import { isExempt } from './exemptions.ts';
-import type {
-  Attempt,
-  ClockEntries,
-  KeyHistory,
-  RunHistory,
-  SeenVersion,
-  Violation,
-  WitnessedVersion,
-} from './history.ts';
+import type { Attempt, KeyHistory, RunHistory, SeenVersion, Violation, WitnessedVersion } from './history.ts';
 import { type DoneWrite, knownVersions, supersededBy } from './known-versions.ts';
 import { checkLaterReads, type Source } from './later-reads.ts';
 import { copiesKept } from './regional-quorums.ts';
@@ -71,9 +61,6 @@ export function reappearances(
       for (const dot of [version.dot, ...duplicates.map((duplicate) => duplicate.dot)]) {
         const write = left.sourceOf(dot, partsOf(dot));
         if (write === undefined) continue;
-        const isForgotten = (duplicate: WitnessedVersion): boolean =>
-          duplicate.dot === dot && !isRemembered(duplicate, version, key, run);
-        if (isExempt('retried-write', duplicates.some(isForgotten))) continue;
         const what = dot === version.dot ? 'it' : `its duplicate ${version.dot}`;
         const message = `${attemptText(write)} superseded ${dot}${valueText(version.value)}, but ${holders.join(', ')} hold ${what} at the end`;
         violations.push(violationOf(checker, key, [write], run.endedMs, message));
@@ -89,24 +76,6 @@ function duplicatesOf({ dot }: SeenVersion, { witnessed }: KeyHistory): readonly
   const requestId = witnessed.find((version) => version.dot === dot)?.requestId;
   if (requestId === undefined) return [];
   return witnessed.filter((other) => other.requestId === requestId && other.dot !== dot);
-}
-
-/** Returns true if the duplicate has the version's clock, and a replica still remembers it. */
-function isRemembered(
-  duplicate: WitnessedVersion,
-  { clock }: SeenVersion,
-  { conflictPolicy }: KeyHistory,
-  { startedMs }: RunHistory,
-): boolean {
-  if (startedMs === undefined || conflictPolicy !== 'siblings') return false;
-  return (
-    clockText(duplicate.clock) === clockText(clock) &&
-    (startedMs.get(duplicate.node) ?? Number.POSITIVE_INFINITY) <= duplicate.atMs
-  );
-}
-
-function clockText(clock: ClockEntries): string {
-  return clock.map((entry) => entry.join('/')).join(' ');
 }
 
 function valueText(value: string | undefined): string {

@@ -49,12 +49,12 @@ test('a retry after a deletion counts from its first attempt', () => {
   expect(missing(deleted.put('v1', 20, 25, 'a1', again))).toBe(0);
 });
 
-test('under last-write-wins, an earlier deletion may have won only if the put could not be stamped again', () => {
+test('under last-write-wins, an earlier deletion may have won only at a weak level', () => {
   const deleted = (more = {}): HandMadeHistory =>
     new HandMadeHistory({ bucket: 'lww', conflictPolicy: 'last-write-wins' }).delete(0, 2, 'b1', more);
   expect(missing(deleted().put('v1', 10, 15, 'a1'))).toBe(1);
-  expect(missing(deleted().put('v1', 10, 15, 'a1').put('v1', 20, 25, 'a1', { write: 2 }))).toBe(0);
-  expect(missing(deleted().loss('n1', 5, 'everything').put('v1', 10, 15, 'a1'))).toBe(0);
+  expect(missing(deleted().put('v1', 10, 15, 'a1').put('v1', 20, 25, 'a1', { write: 2 }))).toBe(1);
+  expect(missing(deleted().loss('n1', 5, 'everything').put('v1', 10, 15, 'a1'))).toBe(1);
   expect(missing(deleted({ level: 'one' }).put('v1', 10, 15, 'a1'))).toBe(0);
 });
 

@@ -32,23 +32,20 @@ test('reports a remaining duplicate of a superseded request', () => {
     { dot: 'a1', clock: 'd1', value: 'v1' },
     { dot: 'c1', clock: 'd1', value: 'v1' },
   ] as const;
-  const atRest = (clock: string, startedMs: number): readonly string[] => {
+  const atRest = (clock: string): readonly string[] => {
     const history = new HandMadeHistory()
       .witness(attempts[0], 1, { requestId: 'aa', node: 'n1' })
       .witness({ ...attempts[1], clock }, 2, { requestId: 'aa', node: 'n3' })
       .put('v2', 10, 15, 'b1', { context: seen('a1 d1') })
       .rest('a1 b1 c1 d1', [v2, { ...attempts[1], clock }]);
-    const started = new Map([['n1', startedMs]]);
-    const run = history.run([], { startedMs: started });
+    const run = history.run();
     return supersededStaysSuperseded(run.keys[0] as KeyHistory, run).map(({ message }) => message);
   };
-  expect(atRest('d1', 0)).toEqual([
+  expect(atRest('d1')).toEqual([
     'put 1 of "v2" by writer through n1 (QUORUM, 10 ms - 15 ms) superseded 1/1/1 ("v1"), but n1, n2, n3 hold its duplicate 3/1/1 at the end',
   ]);
-  // The replica that had seen the superseded attempt has forgotten it.
-  expect(atRest('d1', 5)).toEqual([]);
-  // An overwrite with a different clock is not a duplicate.
-  expect(atRest('e1', 0)).toEqual([]);
+  // The attempts of a blind put can have different clocks.
+  expect(atRest('e1')).toEqual(atRest('d1'));
 });
 
 test('a read that overlaps the write may return either version', () => {

@@ -7,13 +7,10 @@ import { copiesOf, lossesOfReplicas } from './copies-left.ts';
 import type { ExemptionName } from './exemptions.ts';
 import type { KeyHistory, RunHistory, WriteAttempt } from './history.ts';
 import { type DoneWrite, endOf, knownVersions } from './known-versions.ts';
+import { hasLostMajority } from './lost-data.ts';
 import { isLocal, isQuorum, mustSee } from './regional-quorums.ts';
 
-export const timestampExemptions: readonly ExemptionName[] = [
-  'later-timestamp',
-  'weaker-settings',
-  'local-level',
-];
+export const timestampExemptions: readonly ExemptionName[] = ['lost-disks', 'weaker-settings', 'local-level'];
 
 /** Returns how long before the first attempt of `write` the other attempt had finished. It is positive only if they didn't overlap. */
 export function leadMsOf(key: KeyHistory, other: WriteAttempt, write: WriteAttempt): number {
@@ -36,9 +33,7 @@ export function excuseForLosing(
   const losses = lossesOfReplicas(key, { memoryLosses: run.ignoredLosses ?? run.memoryLosses }).filter(
     ({ atMs }) => atMs >= earlier.invokedMs && atMs <= write.returnedMs,
   );
-  const isRetried = (knownVersions(key).attemptsOf.get(write.write)?.length ?? 0) > 1;
-  if (isRetried || losses.some(({ lost }) => lost === 'everything' || lost === 'recent'))
-    return 'later-timestamp';
+  if (hasLostMajority(key, { memoryLosses: losses })) return 'lost-disks';
   const isUnsynced = earlier.durability !== 'sync-quorum' && losses.some(({ lost }) => lost === 'unsynced');
   return isUnsynced ? 'weaker-settings' : undefined;
 }

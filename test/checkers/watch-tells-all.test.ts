@@ -120,9 +120,11 @@ test('a value may return only in a newer state, after a touch has removed or ext
   expect(violations([put, touch(500)], 390)).toBe(1);
   expect(violations([put, touch(20)], 80)).toBe(0);
   expect(violations([put, touch(20)], 70)).toBe(1);
-  expect(violations([put, touch(90, 120)], 0)).toBe(0);
+  const unknown = { ...touch(90, 120), outcome: { kind: 'unknown' } } as WriteAttempt;
+  expect(violations([put, unknown], 0)).toBe(0);
+  expect(violations([put, touch(90, 120)], 0)).toBe(1);
   expect(violations([put, touch(500)], 400, 2)).toBe(1);
-  expect(violations([put, { ...touch(90, 120), ttlMs: 9_000 }], 0)).toBe(0);
+  expect(violations([put, { ...unknown, ttlMs: 9_000 }], 0)).toBe(0);
   expect(violations([put], 400)).toBe(1);
   expect(violations([{ ...put, ttlMs: undefined }, touch(500)], 400)).toBe(1);
 });

@@ -160,9 +160,14 @@ export class WatchedKeys {
       );
       const neededMs = back === undefined ? Number.POSITIVE_INFINITY : skewToReturn(back, own);
       const writtenMs = own.find(({ value }) => value === back?.value)?.invokedMs ?? 0;
+      const hasUnknownTouch = own.some(
+        ({ action, outcome }) => action === 'touch' && outcome.kind === 'unknown',
+      );
+      const skewMs = 2 * errorMs(writtenMs, violation.atMs);
+      // A successful touch has finished before the expiry, so only a clock that was ahead can have found the value expired.
       return (
-        isExempt('touch-at-expiry', neededMs <= 0) ||
-        isExempt('wrong-clock', neededMs <= 2 * errorMs(writtenMs, violation.atMs))
+        isExempt('unknown-touch', hasUnknownTouch && neededMs <= 0) ||
+        isExempt('wrong-clock', skewMs > 0 && neededMs <= skewMs)
       );
     };
     return this.violations.filter((violation) => !this.#backwards.has(violation) || !isExplained(violation));

@@ -74,9 +74,9 @@ export class LockHolders {
   }
 
   end(): readonly Violation[] {
-    // A replica that restarts or receives a lock late counts its whole TTL from then.
+    // After a single fault, some reachable replica still knows the lock's full age.
     const mayBeLate = (atMs: number): boolean =>
-      this.#deps.cluster.faults.hasDisturbedNodes(atMs - ttlMs - reconnectMs, atMs);
+      this.#deps.cluster.faults.disturbingNodes(atMs - ttlMs - reconnectMs, atMs).length > 1;
     const wasSilenced = (
       { node, fromMs }: LockWait,
       { leader = '', fromMs: passedMs }: LockTenure,

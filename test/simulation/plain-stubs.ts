@@ -175,7 +175,7 @@ class PlainStub {
   ): Promise<CallResult<{ readonly applied?: boolean | undefined }>> {
     const { number, action, ttlYears = 0, attempts } = request;
     const { bucket, key, sightings } = this.history;
-    const { time, recorder } = this.#deps;
+    const { time } = this.#deps;
     const shared = {
       key: keyIn(bucket, key),
       options: { strength, requestId: this.#ids.get(request) as Uint8Array },
@@ -190,7 +190,6 @@ class PlainStub {
     if (action === 'touch')
       return node.touch(TouchRequest.fromPartial({ ...shared, expiry: { $case: 'ttl', value: ttl } }), call);
 
-    if (bucket !== linearizableBucket.name) recorder.noteUpdate();
     const changes = [{ path: [`${number}`], change: { $case: 'count', value: '1' } as const }];
     const sentMs = time.nowMs;
     const result = await node.update(UpdateRequest.fromPartial({ ...shared, changes, ttl }), call);

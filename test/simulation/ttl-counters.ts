@@ -5,33 +5,28 @@
  */
 
 import { crc32 } from 'node:zlib';
-import { contextCovers, hasLiveState, mergeRecords } from '../../src/core/causality/record.ts';
+import { mergeRecords } from '../../src/core/causality/record.ts';
 import { decodeRecord } from '../../src/core/causality/record-codec.ts';
 import type { ConsistencyLevel } from '../../src/core/consistency-level.ts';
 import { valuesOf } from '../../src/core/crdt/fields.ts';
-import { replicaId } from '../../src/core/identity.ts';
-import { recordKeyOf } from '../../src/core/layout/record-key.ts';
+import { stateAt } from '../../src/core/crdt/typed-state.ts';
 import { sleep } from '../../src/env/async.ts';
 import { DeleteRequest, TouchRequest, UpdateRequest } from '../../src/gen/kindred/v1/kv.ts';
 import { BlindWrite, Handoff, WriteOutcome } from '../../src/gen/kindred/v1/types.ts';
 import { levelMessage } from '../../src/key-value/request-options.ts';
-import { isExempt } from '../checkers/exemptions.ts';
 import type { Violation } from '../checkers/history.ts';
 import {
   type CounterHistory,
-  callMsMax,
   type IncrementOutcome,
   incrementsSurvive,
   type ResetHistory,
   resetSurvives,
 } from '../checkers/increments-survive.ts';
-import { contextTokens } from '../support/context-tokens.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { epochMicros } from './kernel/simulated-clock.ts';
 import type { KeyName } from './plan/seed-plan.ts';
 import type { WatchersDependencies } from './watchers.ts';
 import type { ClientConnection } from './world/client-connection.ts';
-import { clusterId } from './world/node-config.ts';
 
 const bucket = 'default';
 const countersMax = 24;
@@ -42,8 +37,7 @@ const resetsMax = 6;
 const overlappingMax = 6;
 /** The counters that are reset never expire during a run, so the checker looks at their expiration times. */
 const longTtlsMs = [86_400_000, 172_800_000, Number.POSITIVE_INFINITY];
-const tokens = contextTokens(clusterId);
-const call = { timeoutMs: callMsMax };
+const call = { timeoutMs: 500 };
 const stoppedWithinMs = 20_000;
 
 /** Returns the keys that `count` clients may write. */
@@ -56,7 +50,6 @@ export class TtlCounters {
   readonly #count: number;
   readonly #histories: CounterHistory[] = [];
   readonly #resets: ResetHistory[] = [];
-  readonly #startedMs = new Map<string, number>();
   #clockErrorMs = 0;
   #tasks = 0;
   #isStopped = false;
@@ -92,32 +85,15 @@ export class TtlCounters {
   }
 
   end(): readonly Violation[] {
-    const { cluster, time } = this.#deps;
+    const { time } = this.#deps;
     const endOf = (name: KeyName) => ({
       ...this.#stored(name),
       clockErrorMs: this.#clockErrorMs,
       atMs: time.nowMs,
     });
-    // A disk that was rolled back can form a quorum with a replica that missed a touch or a deletion.
-    const isRolledBack = (key: string): boolean => {
-      const { currentReplicas, formerReplicas = [] } = cluster.observed(bucket, key);
-      return cluster.faults.memoryLosses.some(
-        ({ node, lost, atMs }) =>
-          lost === 'recent' &&
-          [...currentReplicas, ...formerReplicas].includes(node) &&
-          atMs >= (this.#startedMs.get(key) ?? 0),
-      );
-    };
-    const isReported = ({ key = '' }: Violation): boolean =>
-      !isExempt('earlier-directory', isRolledBack(key));
     return [
-      ...this.#histories.flatMap((history) => {
-        const end = endOf(history);
-        // No disk fault excuses a count that is too high.
-        const excess = incrementsSurvive({ ...history, touchedMs: Number.POSITIVE_INFINITY }, end);
-        return excess.length > 0 ? excess : incrementsSurvive(history, end).filter(isReported);
-      }),
-      ...this.#resets.flatMap((history) => resetSurvives(history, endOf(history))).filter(isReported),
+      ...this.#histories.flatMap((history) => incrementsSurvive(history, endOf(history))),
+      ...this.#resets.flatMap((history) => resetSurvives(history, endOf(history))),
     ];
   }
 
@@ -130,7 +106,6 @@ export class TtlCounters {
     const random = randomFor(name);
     const nodes = cluster.connections(name, owner);
     for (const { key } of keys) {
-      this.#startedMs.set(key, this.#deps.time.nowMs);
       void story(key, nodes, random);
       if (!(await this.#pause(random.between(200, 800)))) return;
     }
@@ -139,24 +114,16 @@ export class TtlCounters {
   /** Creates, touches and increments one counter. */
   async #live(key: string, nodes: readonly ClientConnection[], random: SeededRandom): Promise<void> {
     const { plan, time } = this.#deps;
-    const history: CounterHistory = {
-      bucket,
-      key,
-      createdMs: time.nowMs,
-      ttlMs: ttlSeconds * 1_000,
-      touchedMs: Number.POSITIVE_INFINITY,
-      increments: [],
-    };
+    const createdMs = time.nowMs;
+    const history: CounterHistory = { bucket, key, isTouched: false, increments: [] };
     this.#histories.push(history);
-    const isEverywhere = random.percent(50);
-    const isCreated = await this.#add(history, random.pick(nodes), isEverywhere ? 'all' : 'quorum');
+    const isCreated = await this.#add(history, random.pick(nodes), random.percent(50) ? 'all' : 'quorum');
     if (!isCreated || !(await this.#pause(random.between(0, 1_000)))) return;
     const isRegional = plan.regions !== undefined;
     const levels: ConsistencyLevel[] = isRegional ? ['quorum', 'local-quorum'] : ['quorum'];
     await this.#touch(history, random.pick(nodes), random.pick([...levels, 'one']));
-    // At ONE, a replica that has never seen the counter may create it again without asking the others, which is a known limitation.
-    if (isEverywhere) levels.push('one', 'one');
-    if (!(await this.#pause(history.createdMs + history.ttlMs - time.nowMs))) return;
+    levels.push('one', 'one');
+    if (!(await this.#pause(createdMs + ttlSeconds * 1_000 - time.nowMs))) return;
     for (let left = laterIncrements; left > 0 && (await this.#pause(random.between(50, 700))); left--)
       await this.#add(history, random.pick(nodes), random.pick(levels));
   }
@@ -169,7 +136,7 @@ export class TtlCounters {
     const add = (node: ClientConnection, ttlMs: number) =>
       this.#increment(node, request, Number.isFinite(ttlMs) ? ttlMs / 1_000 : undefined);
     const created = await add(random.pick(nodes), oldTtlMs);
-    if (created.outcome !== 'done' || !(await this.#pause(random.between(500, 1_500)))) return;
+    if (created !== 'done' || !(await this.#pause(random.between(500, 1_500)))) return;
 
     const overlapping: IncrementOutcome[] = [];
     const deleter = random.pick(nodes);
@@ -177,8 +144,7 @@ export class TtlCounters {
     const resetMs = this.#deps.time.nowMs;
     let isDeleting = true;
     const traffic = async (): Promise<void> => {
-      while (isDeleting && overlapping.length < overlappingMax)
-        overlapping.push((await add(other, newTtlMs)).outcome);
+      while (isDeleting && overlapping.length < overlappingMax) overlapping.push(await add(other, newTtlMs));
     };
     const causality = { $case: 'blind', value: BlindWrite.BLIND_WRITE_OVERWRITE } as const;
     const deleting = deleter
@@ -187,57 +153,42 @@ export class TtlCounters {
         isDeleting = false;
       });
     const [deleted] = await this.#counted(Promise.all([deleting, traffic()]));
-    const dot = deleted.kind === 'answered' ? deleted.response.dot : undefined;
-    if (dot === undefined) return;
+    if (deleted.kind !== 'answered') return;
 
-    const history: ResetHistory = {
-      ...name,
-      oldTtlMs,
-      newTtlMs,
-      resetMs,
-      overlapping,
-      later: [],
-      isResetSeen: false,
-    };
+    const history: ResetHistory = { ...name, ttlMs: newTtlMs, resetMs, overlapping, later: [] };
     this.#resets.push(history);
-    const deletion = { ...dot, replica: replicaId(dot.replica) };
-    for (let left = random.between(1, 3); left > 0 && (await this.#pause(random.between(0, 200))); left--) {
-      const { outcome, token } = await add(random.pick(nodes), newTtlMs);
-      history.later.push(outcome);
-      const context = token && tokens.decode(token, recordKeyOf(bucket, Buffer.from(key)), 'context');
-      if (context !== undefined && contextCovers(context, deletion)) history.isResetSeen = true;
-    }
+    for (let left = random.between(1, 3); left > 0 && (await this.#pause(random.between(0, 200))); left--)
+      history.later.push(await add(random.pick(nodes), newTtlMs));
   }
 
   /** Returns true if a majority acknowledged the increment. */
   async #add(history: CounterHistory, node: ClientConnection, level: ConsistencyLevel): Promise<boolean> {
-    const { outcome } = await this.#increment(node, requestOf(history, level), ttlSeconds);
+    const outcome = await this.#increment(node, requestOf(history, level), ttlSeconds);
     const isWeak = outcome === 'done' && level !== 'quorum' && level !== 'all';
     history.increments.push(isWeak ? 'unknown' : outcome);
     return outcome === 'done' && !isWeak;
   }
 
-  /** `token` is the context of the response. */
   async #increment(
     node: ClientConnection,
     request: ReturnType<typeof requestOf>,
     seconds: number | undefined,
-  ): Promise<{ readonly outcome: IncrementOutcome; readonly token?: Uint8Array }> {
+  ): Promise<IncrementOutcome> {
     const changes = [{ change: { $case: 'count', value: '1' } } as const];
     const ttl = seconds === undefined ? undefined : { seconds };
     const result = await this.#counted(
       node.update(UpdateRequest.fromPartial({ ...request, changes, ttl }), call),
     );
-    if (result.kind === 'answered') return { outcome: 'done', token: result.response.context };
+    if (result.kind === 'answered') return 'done';
     const isRejected = result.detail?.writeOutcome === WriteOutcome.WRITE_OUTCOME_NOT_APPLIED;
-    return { outcome: isRejected ? 'not-applied' : 'unknown' };
+    return isRejected ? 'not-applied' : 'unknown';
   }
 
   async #touch(history: CounterHistory, node: ClientConnection, level: ConsistencyLevel): Promise<void> {
     const expiry = { $case: 'ttl', value: { seconds: touchedSeconds } } as const;
     const request = TouchRequest.fromPartial({ ...requestOf(history, level), expiry });
     const result = await this.#counted(node.touch(request, call));
-    if (result.kind === 'answered' && result.response.applied) history.touchedMs = this.#deps.time.nowMs;
+    history.isTouched = result.kind === 'answered' && result.response.applied;
   }
 
   async #counted<Result>(work: Promise<Result>): Promise<Result> {
@@ -263,9 +214,9 @@ export class TtlCounters {
         record === undefined ? [] : decodeRecord(Buffer.from(record, 'hex'), crc32),
       );
     const merged = first && others.reduce((all, record) => mergeRecords(all, record, 'siblings'), first);
-    const expiresMs = ((merged?.state?.expiry.expiresAt ?? Number.POSITIVE_INFINITY) - epochMicros) / 1_000;
-    if (!hasLiveState(merged, epochMicros + time.nowMs * 1_000)) return { count: 0, expiresMs };
-    return { count: Number(valuesOf(merged?.state?.fields ?? [])[0]?.value), expiresMs };
+    const state = merged?.state && stateAt(merged.state, epochMicros + time.nowMs * 1_000);
+    const expiresMs = ((state?.expiry.expiresAt ?? Number.POSITIVE_INFINITY) - epochMicros) / 1_000;
+    return { count: Number(valuesOf(state?.fields ?? [])[0]?.value ?? 0), expiresMs };
   }
 }
 

@@ -3,7 +3,7 @@
 import type { Client } from '../../clients/typescript/src/client.ts';
 import { sleep } from '../../src/env/async.ts';
 import type { Env } from '../../src/env/env.ts';
-import { behavesLikeAMap, callText, type MapCall } from '../checkers/behaves-like-a-map.ts';
+import { behavesLikeAMap, callText } from '../checkers/behaves-like-a-map.ts';
 import type { Violation } from '../checkers/history.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { copyKey } from '../workload/copy-key.ts';
@@ -97,18 +97,18 @@ export class Users {
     const hasWrongClock =
       faults.some(({ kind }) => kind === 'clock-step') ||
       clocks.some((clock) => clock.wallOffsetMicros !== 0);
-    const downMs = faults.reduce(
+    // Nodes of the previous release don't measure each other's downtime.
+    const restarts = this.#plan.story === 'upgrade' ? faults : [];
+    const downMs = restarts.reduce(
       (sum, fault) => sum + ('downMs' in fault ? Math.min(fault.downMs, sessionMs) : 0),
       0,
     );
-    const isCut = faults.some(({ kind }) => kind === 'partition');
     for (const typed of this.#keys) {
       const { bucket, key, calls } = typed;
       const policy = isLinearizableBucket(bucket) ? 'linearizable' : conflictPolicyOf(bucket);
       const lateMs = policy === 'linearizable' ? linearizableLateMs + downMs : 0;
-      const known = isCut ? calls.map(withUncertainRetry) : calls;
       const precisionMs = hasWrongClock && policy !== 'linearizable' ? heartbeatTripMs : 0;
-      this.#violations.push(...behavesLikeAMap({ bucket, key, policy, lateMs, precisionMs, calls: known }));
+      this.#violations.push(...behavesLikeAMap({ bucket, key, policy, lateMs, precisionMs, calls }));
       const failed = (this.#plan.story === 'lag' ? calls : calls.slice(-1)).find(
         ({ outcome }) => outcome === 'unknown' || outcome === 'not-applied',
       );
@@ -296,11 +296,6 @@ export class Users {
   #violate(checker: string, { bucket, key }: TypedKey, message: string): void {
     this.#violations.push({ checker, bucket, key, message, attempts: [], atMs: this.#deps.time.nowMs });
   }
-}
-
-/** An increment that waited for a cut-off replica was retried elsewhere, so its first attempt may count too. */
-function withUncertainRetry(call: MapCall): MapCall {
-  return call.kind === 'add' && call.endMs - call.startMs > shortMs ? { ...call, isRetried: true } : call;
 }
 
 /** A program yields each call or pause, so that it can be stopped between them. */

@@ -1,6 +1,6 @@
 // @module-tag slow
 
-/** The exceptions to the guarantees that no other scenario shows. `tools/exceptions.test.ts` lists the tests of all of them. */
+/** The assumptions of the guarantees that no other scenario shows, and cases close to them. `tools/exceptions.test.ts` lists the tests of all assumptions. */
 
 import { expect, test } from 'vitest';
 import { requestsMax } from '../../../src/core/linearizable/applied-requests.ts';
@@ -8,12 +8,10 @@ import { ScanRequest_Content } from '../../../src/gen/kindred/v1/kv.ts';
 import { BlindWrite, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
 import { add, bank, withId } from '../../support/transaction-parts.ts';
 import { clusterId } from '../world/node-config.ts';
-import { at, collect, increment, keyOf, names, textOf, ttl, valuesOf } from './harness/requests.ts';
+import { at, collect, increment, keyOf, names, ttl, valuesOf } from './harness/requests.ts';
 import { start as startWithBackups } from './harness/rewound-bucket.ts';
-import { noAntiEntropy } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
-const key = keyOf('k');
 const first = withId(1);
 const retry = { options: { ...first.options, retry: true } };
 let cluster: SimulatedCluster;
@@ -32,46 +30,37 @@ async function failOnN3(write: () => Promise<unknown>): Promise<void> {
   held.release();
 }
 
-async function countFor(seconds: number, node: string): Promise<string | undefined> {
-  return (await via(node).update({ key, changes: increment(), ttl: { seconds } })).value?.count;
-}
-
-test('exception: an increment is lost after a late touch', async () => {
-  cluster = await SimulatedCluster.start({ settings: noAntiEntropy });
-  await countFor(1, 'n1');
-  await cluster.inSync('k');
-  const [fromN1, fromN2] = [holdMergesFrom('n1'), holdMergesFrom('n2')];
-  const touching = via('n1').touch({ key, ...ttl(3_600) });
-  await cluster.advance(1_100);
-  // n3 confirms the expiry to n2, and then accepts the touch.
-  cluster.separate(['n1'], ['n2']);
-  const second = countFor(60, 'n2');
-  await cluster.until(fromN2.hasCaught);
-  fromN1.release();
-  expect((await touching).applied).toBe(true);
-  fromN2.release();
-  await second;
-  await cluster.heal();
-  expect(await cluster.get('n3', 'k', at('all'))).toEqual(['1']);
-});
-
-test('exception: a retried put overwrites a newer value once the replicas have forgotten its request ID', async () => {
+test('exception: a failed write with an unknown outcome takes effect later', async () => {
   cluster = await SimulatedCluster.start();
-  await cluster.put('n1', 'k', 'old', first);
-  await cluster.put('n1', 'k', 'new');
-  await cluster.restart(...cluster.ids);
-  await cluster.put('n1', 'k', 'old', retry);
-  expect(await cluster.get('n2', 'k')).toEqual(['old']);
+  await failOnN3(() => cluster.put('n3', 'k', 'v', first));
+  expect(await cluster.get('n1', 'k')).toEqual([]);
+  await cluster.start('n3');
+  expect(await cluster.get('n1', 'k', at('all'))).toEqual(['v']);
 });
 
-test('exception: a replaced value reappears as a sibling if its first attempt arrives after the replicas have forgotten it', async () => {
+test('exception: a last-write-wins bucket discards one of two concurrent writes', async () => {
+  cluster = await SimulatedCluster.start({
+    buckets: [{ name: 'latest', conflict_policy: 'last-write-wins' }],
+  });
+  await Promise.all([cluster.put('n1', 'latest:k', 'a'), cluster.put('n2', 'latest:k', 'b')]);
+  expect(await cluster.get('n3', 'latest:k', at('all'))).toHaveLength(1);
+});
+
+test('exception: a read at ONE misses an acknowledged write', async () => {
+  cluster = await SimulatedCluster.start();
+  await cluster.cut('n3');
+  await cluster.put('n1', 'k', 'v');
+  expect(await cluster.get('n3', 'k', at('one'))).toEqual([]);
+});
+
+test('a replaced value stays replaced if its first attempt arrives after the other replicas have restarted', async () => {
   cluster = await SimulatedCluster.start();
   await failOnN3(() => cluster.put('n3', 'k', 'old', first));
   await cluster.put('n1', 'k', 'old', retry);
   await cluster.put('n1', 'k', 'new');
   await cluster.restart('n1', 'n2');
   await cluster.start('n3');
-  expect((await cluster.get('n1', 'k', at('all'))).toSorted()).toEqual(['new', 'old']);
+  expect((await cluster.get('n1', 'k', at('all'))).toSorted()).toEqual(['new']);
 });
 
 test('exception: a retry of a linearizable write is applied again after a restore', async () => {
@@ -85,7 +74,7 @@ test('exception: a retry of a linearizable write is applied again after a restor
   expect(await restored.get('k')).toEqual(['2']);
 });
 
-test('exception: a first attempt that follows its retry is applied again by a leader that lacks its request ID', async () => {
+test('a first attempt that follows its retry is recognized by a leader that lacks its request ID', async () => {
   cluster = await SimulatedCluster.start({
     buckets: [bank],
     settings: { anti_entropy: { interval_ms: 600_000 } },
@@ -102,7 +91,7 @@ test('exception: a first attempt that follows its retry is applied again by a le
   await cluster.start(leader);
   await cluster.advance(6_000);
   await cluster.put(leader, 'bank:k', 'old', first);
-  expect(await cluster.get(follower, 'bank:k')).toEqual(['old']);
+  expect(await cluster.get(follower, 'bank:k')).toEqual(['new']);
 });
 
 test('exception: a linearizable value expires late if its replicas were down', async () => {
@@ -160,28 +149,14 @@ test('exception: an acknowledged write is lost with a majority of its disks', as
   expect(await cluster.eventually(() => cluster.get('n3', 'k', at('all')))).toEqual([]);
 });
 
-test('exception: an attempt that is still in the network is applied after its retry was rejected', async () => {
+test('a rejected retry has an unknown outcome, because an attempt in the network can still be applied', async () => {
   cluster = await SimulatedCluster.start();
   const create = { causality: { $case: 'blind', value: BlindWrite.BLIND_WRITE_REJECT } } as const;
   await cluster.put('n1', 'k', 'theirs');
   await expect(cluster.put('n1', 'k', 'mine', { ...create, ...retry })).rejects.toMatchObject({
-    detail: { writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED },
+    detail: { writeOutcome: WriteOutcome.WRITE_OUTCOME_UNKNOWN },
   });
   await cluster.delete('n1', 'k');
   await cluster.put('n2', 'k', 'mine', { ...create, ...first });
   expect(await cluster.get('n3', 'k')).toEqual(['mine']);
-});
-
-test('exception: a scan that resumes in the middle of a batch returns keys twice', async () => {
-  cluster = await SimulatedCluster.start();
-  await Promise.all(names(40).map((name) => cluster.put('n1', name, 'v')));
-  const scan = (more: object) => collect(via('n1').scan({ range: { bucket: 'default' }, ...more }));
-  const resumeToken = (await cluster.eventually(() => scan({ limit: 10 }))).at(-1)?.resumeToken;
-  const [interrupted] = await scan({ resumeToken });
-  // The batch has one token for all its keys, so a client that stops after the first key has only the previous token.
-  expect(interrupted?.rows.length).toBeGreaterThan(1);
-  const resumed = (await scan({ resumeToken })).flatMap(({ rows }) =>
-    rows.map((row) => textOf(row.key?.key)),
-  );
-  expect(resumed).toContain(textOf(interrupted?.rows[0]?.key?.key));
 });

@@ -31,7 +31,7 @@ test('the summary adds up the uses of every exemption, including unused ones', (
   const sum = noTotals();
   const counts = { ...failedResult.counts, exemptions: { ...noUses(), 'wrong-clock': 2 } };
   for (const cpuMs of [1, 2]) addReport(sum, { ...failedResult, cpuMs, counts });
-  expect(summary(sum, 1000)).toMatch(/^exemptions used: retried-update 0, .*wrong-clock 4, /m);
+  expect(summary(sum, 1000)).toMatch(/^exemptions used: second-stamp 0, .*wrong-clock 4, /m);
 });
 
 test('formats numbers and durations', () => {

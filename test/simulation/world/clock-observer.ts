@@ -7,12 +7,20 @@ interface Lapse {
   readonly process: SimulatedProcess;
   readonly fromMs: number;
   untilMs: number;
+  /** Limits the error, if the node would doubt a time that is further off. */
+  readonly errorMsMax: number;
 }
+
+/** The default of `clock.ahead_ms_max`. Two clocks that differ by more make a node doubt its time. */
+const toleranceMs = 10_000;
+const unlimited = Number.POSITIVE_INFINITY;
 
 export class ClockObserver {
   readonly #nowMs: () => number;
   readonly #lapses: Lapse[] = [];
   readonly #open = new Map<SimulatedProcess, Lapse>();
+  /** When each process last measured a peer's clock, and for how long its clocks had been stopped by then. */
+  readonly #measured = new Map<SimulatedProcess, { readonly atMs: number; readonly frozenMicros: number }>();
   #tripMsMax = 0;
 
   constructor(nowMs: () => number) {
@@ -21,8 +29,8 @@ export class ClockObserver {
 
   /** Call this when a process starts serving. */
   serves(process: SimulatedProcess): void {
-    this.#setLapse(process, false);
-    this.#setLapse(process, true, process.startedMs);
+    this.#setLapse(process, undefined);
+    this.#setLapse(process, unlimited, process.startedMs);
     const time = process.parts?.clusterTime;
     if (time === undefined) return;
     const [heard, follow] = [time.heard.bind(time), time.follow.bind(time)];
@@ -30,12 +38,13 @@ export class ClockObserver {
     let machines: ReadonlySet<string> | undefined;
     const update = (): void => {
       for (const machine of measured) if (machines?.has(machine) === false) measured.delete(machine);
-      this.#setLapse(process, measured.size < 2);
+      this.#setLapse(process, [unlimited, toleranceMs][measured.size]);
     };
     time.heard = (machine, sample) => {
       heard(machine, sample);
       this.#tripMsMax = Math.max(this.#tripMsMax, (sample.latestMicros - sample.earliestMicros) / 1_000);
       measured.add(machine);
+      this.#endPause(process);
       update();
     };
     time.follow = (voters) => {
@@ -53,25 +62,42 @@ export class ClockObserver {
     const [, secondMs = 0] = processes.map(errorMsOf).sort((a, b) => b - a);
     // A measurement ages by at most a millisecond per second while its peer is unreachable.
     const driftMs = this.#nowMs() / 1_000;
-    const paused = processes.filter(({ clock }) => clock.frozenMicros > 0);
     return {
       errorMs: secondMs + this.#tripMsMax + driftMs,
       lapses: [
         ...this.#lapses,
-        ...paused.map((process) => ({ process, fromMs: 0, untilMs: Number.POSITIVE_INFINITY })),
-      ].map(({ process, fromMs, untilMs }) => ({ fromMs, untilMs, errorMs: errorMsOf(process) })),
+        ...processes.flatMap((process) => this.#pauseOf(process, unlimited) ?? []),
+      ].map(({ process, fromMs, untilMs, errorMsMax }) => ({
+        fromMs,
+        untilMs,
+        // The one peer that a node has measured can be wrong too.
+        errorMs: Math.min(errorMsOf(process), errorMsMax + secondMs + this.#tripMsMax),
+      })),
     };
   }
 
-  #setLapse(process: SimulatedProcess, hasLapse: boolean, atMs = this.#nowMs()): void {
+  /** A machine that was paused with its clocks stopped is behind until it hears from a peer. */
+  #pauseOf(process: SimulatedProcess, untilMs: number): Lapse | undefined {
+    const { atMs = 0, frozenMicros = 0 } = this.#measured.get(process) ?? {};
+    if (process.clock.frozenMicros === frozenMicros) return undefined;
+    return { process, fromMs: atMs, untilMs, errorMsMax: unlimited };
+  }
+
+  #endPause(process: SimulatedProcess): void {
+    const pause = this.#pauseOf(process, this.#nowMs());
+    if (pause !== undefined) this.#lapses.push(pause);
+    this.#measured.set(process, { atMs: this.#nowMs(), frozenMicros: process.clock.frozenMicros });
+  }
+
+  /** Without `errorMsMax`, the process has no lapse from now on. */
+  #setLapse(process: SimulatedProcess, errorMsMax: number | undefined, atMs = this.#nowMs()): void {
     const open = this.#open.get(process);
-    if (open !== undefined && !hasLapse) {
-      open.untilMs = atMs;
-      this.#open.delete(process);
-    } else if (open === undefined && hasLapse) {
-      const lapse = { process, fromMs: atMs, untilMs: Number.POSITIVE_INFINITY };
-      this.#lapses.push(lapse);
-      this.#open.set(process, lapse);
-    }
+    if (open?.errorMsMax === errorMsMax) return;
+    if (open !== undefined) open.untilMs = atMs;
+    this.#open.delete(process);
+    if (errorMsMax === undefined) return;
+    const lapse = { process, fromMs: atMs, untilMs: unlimited, errorMsMax };
+    this.#lapses.push(lapse);
+    this.#open.set(process, lapse);
   }
 }

@@ -107,11 +107,13 @@ export class FaultInjector {
     });
   }
 
-  /** Returns true if a fault other than that of a clock or a client's link was active in this period. */
-  hasDisturbedNodes(fromMs: number, untilMs: number): boolean {
-    return this.begun.some(({ fault, atMs }) => {
+  /** Returns the faults that were active in this period, except for those of a clock or a client's link. */
+  disturbingNodes(fromMs: number, untilMs: number): readonly FaultPlan[] {
+    return this.begun.flatMap(({ fault, atMs }) => {
       const durationMs = 'forMs' in fault ? fault.forMs : 'downMs' in fault ? fault.downMs : 0;
-      return !/^(clock|client)-/.test(fault.kind) && atMs <= untilMs && fromMs <= atMs + durationMs;
+      return !/^(clock|client)-/.test(fault.kind) && atMs <= untilMs && fromMs <= atMs + durationMs
+        ? [fault]
+        : [];
     });
   }
 

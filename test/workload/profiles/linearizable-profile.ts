@@ -86,9 +86,10 @@ async function write(calls: ClientCalls, known: KnownKey, kind: 'put' | 'delete'
       return;
     }
     if (result.kind === 'shows') {
-      // Unless its revision is outdated, an earlier attempt that is still in the network may take effect.
+      // Without a revision, the outcome stays unknown, but only an attempt that was still in the network can take effect.
       if (attempt > 1 && !isFinal) {
-        log.rejectedMs = sentMs;
+        end(calls, log, { kind: 'not-applied' });
+        begin(calls, known, asked, sentMs);
         const last = begin(calls, known, asked, sentMs);
         end(calls, last, { kind: 'shows', state: result.state });
       } else end(calls, log, { kind: 'shows', state: result.state });
