@@ -153,7 +153,7 @@ function attemptOf(method: Method, call: CallHeaders, request: Buffer | undefine
   if (!method.writes) return readAttempt;
   const options = optionsOf(method, request);
   const first = (options?.requestId?.length ?? 0) > 0 ? writeWithIdAttempt : writeAttempt;
-  const attempt = followsUnknownAttempt(method.name, options) ? markedRetryAttempt : first;
+  const attempt = followsUnknownAttempt(options) ? markedRetryAttempt : first;
   return call.isRetry() ? { ...attempt, isRetry: true } : attempt;
 }
 

@@ -28,12 +28,13 @@ export function scopeOf({ code, detail }: Rejection): RejectionScope | undefined
 const invalidCodes: readonly number[] = [status.INVALID_ARGUMENT, status.NOT_FOUND, status.UNIMPLEMENTED];
 
 /**
- * Returns true if the options say that an earlier attempt may have been applied. Released clients also mark an update, a rewind or a
- * transaction with a generated ID after an attempt that did nothing. They combine the outcomes of those attempts themselves.
+ * Returns true if the options say that an earlier attempt may have been applied. Clients also mark a transaction with a generated ID
+ * after an attempt that did nothing, and combine the outcomes of those attempts themselves.
  */
-export function followsUnknownAttempt(method: string, options: Partial<WriteOptions> | undefined): boolean {
-  if (options?.retry !== true || (options.requestId?.length ?? 0) === 0) return false;
-  return method !== 'Update' && method !== 'Rewind' && options.requestIdGenerated !== true;
+export function followsUnknownAttempt(options: Partial<WriteOptions> | undefined): boolean {
+  return (
+    options?.retry === true && (options.requestId?.length ?? 0) > 0 && options.requestIdGenerated !== true
+  );
 }
 
 /** Returns the rejection of a retry whose earlier attempt may still take effect. */

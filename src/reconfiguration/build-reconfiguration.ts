@@ -11,6 +11,7 @@ import type { RecordAccess, ReplicaParts } from '../replica/build-replica.ts';
 import { DiskSpace } from '../storage/data-directory/disk-space.ts';
 import { WaitingNodes } from './cluster-map/waiting-nodes.ts';
 import { UidUpgrade } from './founding/uid-upgrade.ts';
+import { copyAttempts } from './rebalance/attempt-copy.ts';
 import { ChangePart } from './rebalance/change-part.ts';
 import { DroppedBuckets } from './rebalance/dropped-buckets.ts';
 import type { LateWrites } from './rebalance/late-writes.ts';
@@ -50,6 +51,8 @@ export function buildReconfiguration(
   const changePart = new ChangePart({
     ...node,
     copyPartitions,
+    copyHistories: async (scope, signal) =>
+      (await node.copyHistories(scope, signal)) && (await copyAttempts(node, signal)),
     droppedBuckets,
     unownedRecords,
     hints: new HintTransfer({ ...node, hints: store.hints }),

@@ -3,7 +3,7 @@
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { hasUnlistedWrites, type RequestHistory } from '../core/causality/request-history.ts';
 import { findAttempt } from '../core/causality/request-memory.ts';
-import { type PartitionId, storeOf } from '../core/identity.ts';
+import { storeOf } from '../core/identity.ts';
 import type { AttemptStore } from '../storage/stores/attempt-store.ts';
 import type { KnownWrite } from './core/write-outcome.ts';
 import type { CurrentRecord, PendingRecords } from './pending-records.ts';
@@ -11,7 +11,7 @@ import type { RecordPlace } from './record-cache.ts';
 
 export interface KnownAttemptsDependencies {
   readonly requests: RequestHistory;
-  readonly gaps: Pick<AttemptStore, 'hasGap' | 'noteGap'>;
+  readonly gaps: Pick<AttemptStore, 'hasGap'>;
   readonly identity: { readonly replica: number };
 }
 
@@ -39,7 +39,7 @@ export class KnownAttempts {
     const { requests, gaps } = this.#deps;
     const { recordKey, partition } = key;
     if (requests.hasSkipped(recordKey) || requests.attemptsAt(recordKey, requestId).length > 0) return true;
-    const hasGap = gaps.hasGap(partition);
+    const hasGap = gaps.hasGap;
     if (found === undefined && !hasGap) return false;
     const current = this.#pending.current(partition, recordKey);
     const own = current.kind === 'found' ? current.record : undefined;
@@ -48,18 +48,13 @@ export class KnownAttempts {
     return findAttempt(own, requestId) !== undefined || (hasGap && requests.mayHaveReplaced(own));
   }
 
-  /** Notes that the partition's records come from another node, without their request history. */
-  noteTransfer(partition: PartitionId): void {
-    this.#deps.gaps.noteGap(partition);
-  }
-
-  #findIn({ recordKey, partition }: RecordPlace, requestId: Uint8Array, current: CurrentRecord): KnownWrite {
+  #findIn({ recordKey }: RecordPlace, requestId: Uint8Array, current: CurrentRecord): KnownWrite {
     if (current.kind === 'corrupt') return current;
     if (current.kind === 'absent') return { kind: 'unseen', hasGap: false };
     const { requests: memory, gaps, identity } = this.#deps;
     const attempt = findAttempt(current.record, requestId, { memory, recordKey });
     if (attempt === undefined)
-      return { kind: 'unseen', hasGap: gaps.hasGap(partition) && memory.mayHaveReplaced(current.record) };
+      return { kind: 'unseen', hasGap: gaps.hasGap && memory.mayHaveReplaced(current.record) };
     const { dot, fingerprint, outrankedAt } = attempt;
     const isOwn = storeOf(dot.replica) === storeOf(identity.replica);
     return { kind: 'found', dot, fingerprint, outrankedAt, isOwn };

@@ -2,7 +2,6 @@
 
 import type { NodeContext } from '../context/node-context.ts';
 import { MalformedError } from '../core/binary.ts';
-import type { PartitionId } from '../core/identity.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
@@ -120,10 +119,6 @@ export class PlacedRecords {
     // Report the rejection as corruption, so that the sender asks the leader to rewrite the key.
     if (outcome === 'rejected') return { outcome: { kind: 'corrupt' }, stored };
     return { outcome: { kind: 'merged', changed: outcome === 'stored', synced: true }, stored };
-  }
-
-  noteTransfer(partition: PartitionId): void {
-    this.#deps.replica.attempts.noteTransfer(partition);
   }
 
   findWrite(recordKey: Uint8Array, requestId: Uint8Array): KnownWrite {

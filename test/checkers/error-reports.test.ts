@@ -167,3 +167,13 @@ test('a retry keeps the code and the reason of a rejection whose outcome is unkn
   ]);
   expect(write(unknown(3, 21, true), retry)).toEqual([expect.stringContaining('does not allow')]);
 });
+
+test('a marked retry is not applied only if its request is invalid', () => {
+  const retry = { requestId: 'aa', isRetry: true, causality: 'reject' } as const;
+  const notAllowed = [expect.stringContaining('does not allow')];
+  expect(write(notApplied(14, 1), retry)).toEqual(notAllowed);
+  expect(write(notApplied(9, 20), retry)).toEqual(notAllowed);
+  expect(write(unknown(9, 20, true), retry)).toEqual([]);
+  expect(write(notApplied(3, 21), retry)).toEqual([]);
+  expect(write(unknown(14, 1, false), { isRetry: true })).toEqual(notAllowed);
+});

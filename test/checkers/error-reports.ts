@@ -4,7 +4,7 @@
  * A failure must have a documented code, reason and outcome. If a gRPC library may have retried the write, it may instead be
  * ABORTED with an unknown outcome and the reason of its last attempt. UNAVAILABLE, INVALID_ARGUMENT, FAILED_PRECONDITION and
  * RESOURCE_EXHAUSTED mean that nothing was applied. DEADLINE_EXCEEDED and ABORTED mean an unknown outcome, except in a few
- * documented cases, such as a marked retry. The reason must match the request: for example, RETRY_UNSAFE requires a write without a request ID. An unknown
+ * documented cases. A marked retry has an unknown outcome under any code, unless the request itself is invalid. The reason must match the request: for example, RETRY_UNSAFE requires a write without a request ID. An unknown
  * outcome is safe to retry if and only if the write has a request ID. Codes that only the server produces must have a detail.
  * INTERNAL with a detail is always a violation.
  *
@@ -56,6 +56,7 @@ const reason = {
   storageFailed: 24,
   retryUnsafe: 25,
   notReady: 28,
+  requestForgotten: 30,
   lateWrite: 40,
 } as const;
 
@@ -95,6 +96,7 @@ const table: readonly Row[] = [
   row(code.aborted, reason.storageFailed, 'unknown'),
   row(code.aborted, reason.diskFull, 'unknown'),
   row(code.aborted, reason.retryUnsafe, 'unknown'),
+  row(code.aborted, reason.requestForgotten, 'unknown'),
 ];
 
 /** The reasons allowed for the last attempt of a write that a gRPC library retried transparently. */
@@ -167,14 +169,20 @@ function failureProblem(
   const known = rows.get(failed * 100 + why) ?? (failed === code.aborted ? repeated.get(why) : undefined);
   if (known === undefined)
     return `failed with code ${failed} for reason ${why}, which docs/reference/errors.md does not list`;
-  // A retry keeps its code and reason if an earlier attempt may take effect, unless every attempt fails in the same way.
-  const isRetry = attempt.kind === 'write' && attempt.isRetry === true;
-  const mayFollowUnknown = isRetry && failed !== code.invalidArgument && failed !== code.notFound;
-  if (!known.outcomes.some((one) => one === outcome || (one === 'not-applied' && mayFollowUnknown))) {
+  if (!outcomesOf(known, attempt).includes(outcome)) {
     const said = outcome === 'read' ? 'on a read' : `with the outcome ${outcome}`;
     return `failed with code ${failed} for reason ${why} ${said}, which docs/reference/errors.md does not allow`;
   }
   return misfit(key, attempt, why);
+}
+
+/** A marked retry keeps its code and reason, but it is `not-applied` only if every attempt must fail in the same way. */
+function outcomesOf({ code: failed, reason: why, outcomes }: Row, attempt: Attempt): readonly Outcome[] {
+  const isRetry = attempt.kind === 'write' && attempt.isRetry === true && attempt.requestId !== undefined;
+  if (!isRetry) return outcomes;
+  // Only the error's field says whether the request is too large, or the key's record.
+  if (why === reason.tooLarge) return ['not-applied', 'unknown'];
+  return failed === code.invalidArgument || failed === code.notFound ? outcomes : ['unknown'];
 }
 
 /** Describes why the reason can't apply to this request, if it can't. */
@@ -199,6 +207,8 @@ function misfit(key: KeyHistory, attempt: Attempt, why: number): string | undefi
       return isTouch || context !== undefined ? undefined : 'CONTEXT_INVALID, but it has no context';
     case reason.requestIdReused:
       return requestId !== undefined ? undefined : 'REQUEST_ID_REUSED, but it has no request ID';
+    case reason.requestForgotten:
+      return requestId !== undefined ? undefined : 'REQUEST_FORGOTTEN, but it has no request ID';
     case reason.retryUnsafe:
       return requestId === undefined ? undefined : 'RETRY_UNSAFE, but it has a request ID';
     case reason.tooManySiblings:

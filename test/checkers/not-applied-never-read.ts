@@ -3,7 +3,7 @@
  *
  * Every value that is read or stored must come from an attempt that succeeded or had an unknown outcome. A later attempt with the same
  * request ID can account for the value, once it has started. So can an earlier one, unless the rejected attempt was marked as a retry:
- * that rejection covers all earlier attempts, within the limits in docs/reference/errors.md ("The outcome of a retry").
+ * that rejection covers all earlier attempts ("The outcome of a retry" in docs/reference/errors.md).
  *
  * Deletes have no value and are identified by request ID. Those without an ID are counted instead: each attempt creates at most one
  * version, so unexplained deletions must not outnumber deletes with an unknown outcome. Under last-write-wins, a delete that is stamped again (ADR 4)
@@ -13,17 +13,10 @@
  */
 
 import { attemptsText, attemptText, violationOf } from './attempt-text.ts';
-import { lossesOfReplicas } from './copies-left.ts';
-import { type ExemptionName, isExempt } from './exemptions.ts';
 import type { DotName, KeyHistory, ReadAttempt, RunHistory, Violation, WriteAttempt } from './history.ts';
 import { type KnownVersions, knownVersions } from './known-versions.ts';
 
 const name = 'not-applied-never-read';
-
-/** The gRPC code with which the state of a key rejects a write. */
-const failedPrecondition = 9;
-/** The reason NODE_DRAINING. */
-const nodeDraining = 23;
 
 /** Evidence that a write took effect. */
 interface Sighting {
@@ -31,8 +24,6 @@ interface Sighting {
   readonly requestId?: string | undefined;
   readonly atMs: number;
   readonly where: () => string;
-  /** The replica that stored the version first. Only the disk observer knows it. */
-  readonly storedBy?: string;
   readonly read?: ReadAttempt;
 }
 
@@ -48,7 +39,7 @@ export function notAppliedNeverRead(key: KeyHistory, run: RunHistory): readonly 
           (value !== undefined && value === attempt.value) ||
           (requestId !== undefined && requestId === attempt.requestId),
       );
-      if (first === undefined || isExplained(key, run, attempt, first)) continue;
+      if (first === undefined || isExplained(key, attempt, first)) continue;
       const message = `${attemptsText([attempt])} was reported as not applied (${attemptText(attempt)}), but ${first.where()}`;
       const evidence = [...(known.attemptsOf.get(attempt.write) ?? []), ...(first.read ? [first.read] : [])];
       violations.push(violationOf(name, key, evidence, first.atMs, message));
@@ -66,7 +57,6 @@ function sightingsOf(key: KeyHistory, run: RunHistory, known: KnownVersions): re
       value,
       requestId,
       atMs,
-      storedBy: node,
       where: () => `${node} stored it at ${atMs} ms as ${dot}`,
     };
   });
@@ -84,41 +74,13 @@ function sightingsOf(key: KeyHistory, run: RunHistory, known: KnownVersions): re
 }
 
 /** Returns true if another attempt of the same write accounts for its first sighting, and the rejection didn't rule that attempt out. */
-function isExplained(key: KeyHistory, run: RunHistory, rejected: WriteAttempt, first: Sighting): boolean {
+function isExplained(key: KeyHistory, rejected: WriteAttempt, first: Sighting): boolean {
   const sources = (knownVersions(key).attemptsOf.get(rejected.write) ?? []).filter(
     ({ outcome, value, invokedMs }) =>
       outcome.kind !== 'not-applied' && value === rejected.value && invokedMs <= first.atMs,
   );
   if (sources.length === 0) return false;
-  if (rejected.isRetry !== true || sources.some(({ id }) => id > rejected.id)) return true;
-  const exemption = limitOfRetry(key, run, rejected, first);
-  return exemption !== undefined && isExempt(exemption);
-}
-
-/** Returns the limit that kept a rejected retry from finding an earlier attempt, if there is one. */
-function limitOfRetry(
-  key: KeyHistory,
-  run: RunHistory,
-  retry: WriteAttempt,
-  { atMs, storedBy }: Sighting,
-): ExemptionName | undefined {
-  if (retry.outcome.kind !== 'not-applied') return undefined;
-  // A node that is shutting down rejects a call by its headers, so it never sees the mark.
-  if (retry.outcome.reason === nodeDraining) return 'unread-retry';
-  // After any other failure, the node doesn't look for earlier attempts.
-  if (retry.outcome.code !== failedPrecondition) return undefined;
-  if (atMs >= retry.invokedMs) return 'attempt-in-network';
-  const losses = lossesOfReplicas(key, { memoryLosses: run.ignoredLosses ?? run.memoryLosses });
-  // A replica remembers the ID of a replaced write only in memory.
-  const mayBeReplaced = knownVersions(key).writes.some(
-    ({ write, outcome, invokedMs }) =>
-      write !== retry.write && outcome.kind !== 'not-applied' && invokedMs <= retry.returnedMs,
-  );
-  const startedMs = run.startedMs?.get(storedBy ?? '') ?? Number.POSITIVE_INFINITY;
-  const isLost = losses.some(
-    (loss) => loss.node === storedBy && loss.atMs >= atMs && loss.atMs <= retry.returnedMs,
-  );
-  return (mayBeReplaced && startedMs > atMs) || isLost ? 'forgotten-request' : undefined;
+  return rejected.isRetry !== true || sources.some(({ id }) => id > rejected.id);
 }
 
 function countDeletions(key: KeyHistory, known: KnownVersions, violations: Violation[]): void {

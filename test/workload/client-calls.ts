@@ -252,6 +252,7 @@ export class ClientCalls {
       },
     );
     return attempts.map((attempt, index) => {
+      if (replies[index] === undefined) markUnread(attempt);
       return replies[index] ?? this.#writeEnded(at(items, index), attempt, missing(end));
     });
   }
@@ -277,17 +278,18 @@ export class ClientCalls {
         index,
       )(itemResult(status, result?.$case === asked ? result.value : undefined));
     });
-    return endings.map((ended, index) => replies[index] ?? ended(missing(end)));
+    return endings.map((ended, index) => replies[index] ?? ended(missing(end), true));
   }
 
   /** Records the start of a read or write, and returns a callback for its result. */
   #beginEither(
     intended: IntendedRead | IntendedWrite,
     through: ClientTransport,
-  ): (result: CallResult<object>) => Reply {
+  ): (result: CallResult<object>, endsCall?: boolean) => Reply {
     if ('action' in intended) {
       const attempt = this.#beginWrite(intended, through);
-      return (result) => {
+      return (result, endsCall) => {
+        if (endsCall === true) markUnread(attempt);
         if (result.kind === 'failed') return this.#writeEnded(intended, attempt, result);
         const response = result.response as ReplicaWriteResponse;
         return this.#writeEnded(intended, attempt, { kind: 'answered', response });
@@ -391,6 +393,11 @@ function itemResult<A>(status: ItemStatus | undefined, response: A | undefined):
 }
 
 /** Returns the result of an item that had no response when the stream ended. */
+/** An error that ends a whole batch or pipeline describes only that call, whatever its items' options say. */
+function markUnread(attempt: WriteAttempt): void {
+  Object.assign(attempt, { isRetry: false });
+}
+
 function missing(end: CallResult<undefined>): CallResult<never> {
   if (end.kind === 'failed') return end;
   return {

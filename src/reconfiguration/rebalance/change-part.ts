@@ -3,7 +3,7 @@
  * - Copy: a new replica copies its partitions and runs one anti-entropy exchange with the old replicas. Every member replays its
  *   hints for the keys that are moving.
  * - Joint: every new replica runs an exchange with every old replica. Only exchanges that started under the current map count. New
- *   hints are replayed too, and new replicas copy the request histories of linearizable keys.
+ *   hints are replayed too, and new replicas copy the request histories.
  * - Cleanup: a former replica transfers any remaining writes (late-writes.ts) and drops the data that it no longer owns. The change
  *   waits for this, because a leftover value could reappear if the node regains the key after its tombstone is collected.
  */
@@ -38,7 +38,7 @@ export interface ChangePartDependencies extends Pick<NodeContext, 'env' | 'log' 
   readonly droppedBuckets: Pick<DroppedBuckets, 'upTo' | 'prepare'>;
   readonly hints: Pick<HintTransfer, 'waitsFor'>;
   readonly copyPartitions: CopyPartitions;
-  /** See `HistoryCopy`. */
+  /** See `HistoryCopy` and `copyAttempts`. */
   readonly copyHistories: (scope: 'incoming', signal: AbortSignal) => Promise<boolean>;
   readonly antiEntropy: Pick<AntiEntropy, 'compare'>;
   /**

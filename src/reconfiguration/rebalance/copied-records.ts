@@ -37,7 +37,6 @@ export class CopiedRecords {
 
   /** Resolves when the records are stored, without an fsync. Rejects with EngineError, or MalformedError for an invalid record. */
   async store(entries: readonly { readonly key: Uint8Array; readonly record: Uint8Array }[]): Promise<void> {
-    if (entries.length > 0) this.#deps.records.noteTransfer(this.#partition);
     /** The pending disk writes. A set removes duplicates, because records in the same batch share one promise. */
     const stored = new Set<Promise<unknown> | undefined>();
     for (const { key, record } of entries) {

@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest';
 import type { RememberedAttempt } from '../../core/causality/request-history.ts';
-import { partitionId, replicaId } from '../../core/identity.ts';
+import { replicaId } from '../../core/identity.ts';
 import { retryWindowMs } from '../../core/linearizable/request-history.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { systemEnv } from '../../env/system-env.ts';
@@ -10,7 +10,6 @@ import { openMemoryEngine } from '../engines/memory.ts';
 import { type AttemptStore, openAttemptStore } from './attempt-store.ts';
 
 const recordKey = Buffer.from('default\0k');
-const [p1, p2] = [partitionId(1), partitionId(2)];
 const idOf = (number: number): Uint8Array => new Uint8Array(Uint32Array.of(number, 0, 0, 0).buffer);
 const attemptOf = (counter: number): RememberedAttempt => ({
   dot: { replica: replicaId(Number.MAX_SAFE_INTEGER), epoch: 2 ** 32 - 1, counter },
@@ -47,7 +46,12 @@ function newDisk() {
 }
 
 test('the hash of a request never changes', () => {
-  expect(hashRequest(recordKey, idOf(1), { high: 0, low: 0 })).toMatchInlineSnapshot();
+  expect(hashRequest(recordKey, idOf(1), { high: 0, low: 0 })).toMatchInlineSnapshot(`
+    {
+      "high": 771765399,
+      "low": 469356428,
+    }
+  `);
 });
 
 test("the entries of a batch take one operation in their records' write", async () => {
@@ -71,7 +75,7 @@ test('finds every entry after a restart, and reads only the indexes of large seg
     for (let number = 2; number <= 70_000; number += 97)
       expect(each.find(recordKey, idOf(number))).toEqual([attemptOf(number)]);
     expect(each.find(recordKey, idOf(1))).toHaveLength(2);
-    expect([knows(each, 70_001), each.find(Buffer.from('other'), idOf(1)), each.hasGap(p1)]).toEqual([
+    expect([knows(each, 70_001), each.find(Buffer.from('other'), idOf(1)), each.hasGap]).toEqual([
       false,
       [],
       false,
@@ -96,7 +100,7 @@ test('keeps an entry until the retry window has passed and every replica has syn
   await store.trim(() => 0, noOverflow);
   expect([knows(store, 1), knows(store, 500)]).toEqual([true, true]);
   await store.trim(synced, noOverflow);
-  expect([knows(store, 1), store.bytes, store.hasGap(p1), await keys()]).toEqual([false, 0, false, []]);
+  expect([knows(store, 1), store.bytes, store.hasGap, await keys()]).toEqual([false, 0, false, []]);
 });
 
 test('beyond its limits, it gives up old entries first, and then reports a gap', async () => {
@@ -110,13 +114,13 @@ test('beyond its limits, it gives up old entries first, and then reports a gap',
   let store = await restarts(3, 65);
   await store.trim(() => 0, noOverflow);
   expect([1, 2, 3].map((number) => knows(store, number))).toEqual([true, false, true]);
-  expect(store.hasGap(p1)).toBe(false);
+  expect(store.hasGap).toBe(false);
 
   store = await restarts(66, 67);
   const onOverflow = vi.fn();
   await store.trim(() => 0, onOverflow);
   expect([knows(store, 3), knows(store, 4), onOverflow.mock.calls.length]).toEqual([false, true, 1]);
-  expect((await open()).hasGap(p1)).toBe(true);
+  expect((await open()).hasGap).toBe(true);
 });
 
 test.for(['corrupt', 'missing'])('a %s pack is a gap', async (damage) => {
@@ -129,19 +133,36 @@ test.for(['corrupt', 'missing'])('a %s pack is a gap', async (damage) => {
       ? ({ kind: 'put', key, value: Buffer.alloc(64) } as const)
       : ({ kind: 'delete', key } as const);
   await engine.write([operation], { sync: true });
-  expect([knows(store, 1), store.hasGap(p1)]).toEqual([false, true]);
+  expect([knows(store, 1), store.hasGap]).toEqual([false, true]);
   await engine.write([{ kind: 'delete', key: (await keys())[0] as Uint8Array }], { sync: true });
   const reopened = await open();
-  expect([knows(reopened, 2), reopened.hasGap(p1)]).toEqual([true, true]);
+  expect([knows(reopened, 2), reopened.hasGap]).toEqual([true, true]);
 });
 
-test("a partition's gap survives a restart, and ends after the retry window", async () => {
+test('a gap survives a restart, and ends after the retry window', async () => {
   const { running, open, keys } = newDisk();
-  (await open()).noteGap(p1);
-  running.ms += retryWindowMs;
+  (await open()).noteGap();
+  running.ms += retryWindowMs - 1;
   const store = await open();
-  expect([store.hasGap(p1), store.hasGap(p2)]).toEqual([true, false]);
-  running.ms += 10_000;
+  expect(store.hasGap).toBe(true);
+  running.ms += 1;
   await store.trim(synced, noOverflow);
-  expect([store.hasGap(p1), await keys()]).toEqual([false, []]);
+  expect([store.hasGap, await keys()]).toEqual([false, []]);
+});
+
+test("adopts another store's recent entries once, in pages", async () => {
+  const [from, to] = [newDisk(), newDisk()];
+  const [source, target] = [await from.open(), await to.open()];
+  await from.add(source, 9_999);
+  from.running.ms += 2 * retryWindowMs;
+  await from.add(source, 1, 6_000);
+  await to.add(target, 1);
+  let after: Uint8Array = new Uint8Array(0);
+  do {
+    const page = await source.page(after);
+    await target.adopt(page.entries);
+    after = page.next;
+  } while (after.length > 0);
+  const store = await to.open();
+  expect([1, 6_000, 9_999].map((number) => store.find(recordKey, idOf(number)).length)).toEqual([1, 1, 0]);
 });

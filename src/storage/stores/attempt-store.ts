@@ -5,7 +5,7 @@
  *
  * The layout must not change. Times are doubles, and are measured in the store's running time.
  *
- *   0x0c, 0, partition + 1 (4 bytes)                                 -> when the partition's gap ends; 0 stands for all partitions
+ *   0x0c, 0                                                          -> the time at which the history's gap ends
  *   0x0c, 1, segment (4 bytes), index bits (1), 0, piece (4 bytes)   -> the time of the segment's last entry, and a piece of its index
  *   0x0c, 1, segment (4 bytes), index bits (1), 1, pack (4 bytes)    -> the time at which the pack was written, and its entries
  *
@@ -13,8 +13,9 @@
  */
 
 import { allocateBytes } from '../../core/byte-slab.ts';
+import { compareBytes, successorOf } from '../../core/bytes.ts';
+import { sameDot } from '../../core/causality/clocks.ts';
 import type { AttemptLog, RememberedAttempt } from '../../core/causality/request-history.ts';
-import type { PartitionId } from '../../core/identity.ts';
 import { retryWindowMs } from '../../core/linearizable/request-history.ts';
 import {
   AttemptIndex,
@@ -45,9 +46,9 @@ interface Segment {
 }
 
 const prefix = 0x0c;
-const section = { gaps: 0, segments: 1 } as const;
+const gapKey = Uint8Array.of(prefix, 0);
+const allSegments = { from: Uint8Array.of(prefix, 1), to: Uint8Array.of(prefix + 1) };
 const part = { index: 0, packs: 1 } as const;
-const allPartitions = 0;
 const timeBytes = 8;
 /** Values of this size stay in the engine's tables, and in one page of a B-tree. */
 const payloadBytesMax = 38 * entryBytes;
@@ -62,8 +63,7 @@ const keptMs = retryWindowMs + 30_000;
 const indexBytesMin = 16 * 2 ** 20;
 /** Replicas of a busy CRDT keep receiving updates that have just entered the history, so the latest packs stay in memory. */
 const recentPacksMax = 32;
-/** A gap lasts this much longer than it must, so that a stream of calls extends it only now and then. */
-const gapStepMs = 10_000;
+const pagePacks = 128;
 const none: readonly never[] = [];
 const sought: RequestHash = { high: 0, low: 0 };
 
@@ -94,7 +94,8 @@ export class AttemptStore implements AttemptLog {
   /** The packs that the engine may not have yet, and the latest ones that it has, oldest first. See `packId`. */
   readonly #recent = new Map<number, DataView>();
   #unwritten = 0;
-  readonly #gaps = new Map<number, number>();
+  /** It is 0 if there is no gap. */
+  #gapEndMs = 0;
 
   /** Use `openAttemptStore`. */
   constructor(deps: AttemptStoreDependencies) {
@@ -108,6 +109,10 @@ export class AttemptStore implements AttemptLog {
 
   /** Adds an entry to the batch of the latest write, or else to the next batch. */
   add(recordKey: Uint8Array, requestId: Uint8Array, attempt: RememberedAttempt): void {
+    this.#add(hashRequest(recordKey, requestId, sought), attempt);
+  }
+
+  #add(hash: RequestHash, attempt: RememberedAttempt): void {
     if (this.#packLength === timeBytes + payloadBytesMax) this.#endPack();
     if (this.#active?.index.isFull || (this.#packLength === 0 && this.#active?.packs === packsMax))
       this.#endSegment(8);
@@ -116,27 +121,28 @@ export class AttemptStore implements AttemptLog {
       this.#packLength = timeBytes;
       segment.packs++;
     }
-    hashRequest(recordKey, requestId, sought);
-    writeEntry(this.#pack, this.#packLength, sought, attempt);
+    writeEntry(this.#pack, this.#packLength, hash, attempt);
     this.#packLength += entryBytes;
-    segment.index.add(sought, segment.packs);
+    segment.index.add(hash, segment.packs);
   }
 
   /** Throws EngineError. A corrupt pack starts a gap. */
   find(recordKey: Uint8Array, requestId: Uint8Array): readonly RememberedAttempt[] {
+    return this.#segments.length === 0 ? none : this.#find(hashRequest(recordKey, requestId, sought));
+  }
+
+  #find(hash: RequestHash): readonly RememberedAttempt[] {
     let attempts: readonly RememberedAttempt[] = none;
-    if (this.#segments.length === 0) return attempts;
-    hashRequest(recordKey, requestId, sought);
     for (const segment of this.#segments) {
-      for (const number of segment.index.packsOf(sought)) {
+      for (const number of segment.index.packsOf(hash)) {
         const isOpen = segment === this.#active && number === segment.packs && this.#packLength > 0;
         const pack = isOpen ? this.#pack : this.#read(segment, number);
         if (pack === undefined) {
-          this.#extendGap(allPartitions, segment.lastMs + retryWindowMs);
+          this.#extendGap(segment.lastMs + retryWindowMs);
           continue;
         }
         for (let at = timeBytes; at < (isOpen ? this.#packLength : pack.byteLength); at += entryBytes) {
-          const attempt = attemptAt(pack, at, sought);
+          const attempt = attemptAt(pack, at, hash);
           if (attempt !== undefined) attempts = [...attempts, attempt];
         }
       }
@@ -144,18 +150,52 @@ export class AttemptStore implements AttemptLog {
     return attempts;
   }
 
-  /** Returns true if the history may lack attempts of the last ten minutes that a replica of this partition has stored. */
-  hasGap(partition: PartitionId): boolean {
-    if (this.#gaps.size === 0) return false;
-    const endMs = Math.max(this.#gaps.get(allPartitions) ?? 0, this.#gaps.get(partition + 1) ?? 0);
-    return endMs > this.#deps.running.now();
+  /** True if the history may lack attempts of the last ten minutes that this node has stored. */
+  get hasGap(): boolean {
+    return this.#gapEndMs > 0 && this.#gapEndMs > this.#deps.running.now();
   }
 
-  /** Notes that the history lacks the attempts up to now, for one partition or for all. */
-  noteGap(partition?: PartitionId): void {
-    const scope = partition === undefined ? allPartitions : partition + 1;
-    const endMs = this.#deps.running.now() + retryWindowMs;
-    if (endMs > (this.#gaps.get(scope) ?? 0)) this.#extendGap(scope, endMs + gapStepMs);
+  /** Notes that the history lacks the attempts up to now. */
+  noteGap(): void {
+    this.#extendGap(this.#deps.running.now() + retryWindowMs);
+  }
+
+  /** Lists the entries of the retry window. `after` is empty at first, and so is `next` at the end. Rejects with EngineError. */
+  async page(after: Uint8Array): Promise<{ entries: Uint8Array; next: Uint8Array; hasGap: boolean }> {
+    const { engine, commit, running } = this.#deps;
+    await commit.written();
+    const from = compareBytes(after, allSegments.from) > 0 ? successorOf(after) : allSegments.from;
+    const packs: Uint8Array[] = [];
+    let next: Uint8Array = new Uint8Array(0);
+    let count = 0;
+    for await (const [key, value] of engine.entries({ from, to: allSegments.to, limit: pagePacks })) {
+      if (++count === pagePacks) next = key;
+      if (key[7] !== part.packs) continue;
+      const pack = this.#open(key, value);
+      if (pack === undefined) this.noteGap();
+      else if (pack.getFloat64(0) + keptMs >= running.now())
+        packs.push(value.subarray(timeBytes, pack.byteLength));
+    }
+    return { entries: Buffer.concat(packs), next, hasGap: this.hasGap };
+  }
+
+  /** Adds the entries of another store's page that this one lacks, and resolves when they are durable. Rejects with EngineError. */
+  async adopt(entries: Uint8Array): Promise<void> {
+    if (entries.length === 0) return;
+    // Entries join the batch of another operation, and this one changes nothing.
+    const written = this.#deps.commit.write({ kind: 'delete', key: allSegments.from }, { sync: true });
+    const page = viewOf(entries);
+    try {
+      for (let at = 0; at + entryBytes <= entries.length; at += entryBytes) {
+        const hash = hashAt(page, at);
+        const attempt = attemptAt(page, at, hash) as RememberedAttempt;
+        // The order in which another replica received its versions says nothing about this one.
+        if (!this.#find(hash).some(({ dot }) => sameDot(dot, attempt.dot)))
+          this.#add(hash, { ...attempt, outrankedAt: undefined });
+      }
+    } finally {
+      await written;
+    }
   }
 
   /**
@@ -179,15 +219,14 @@ export class AttemptStore implements AttemptLog {
       // The attempts that a cut-off replica has are from the start of the outage.
       const segment = this.#segments.findLast(isOld) ?? (this.#segments[0] as Segment);
       if (!isOld(segment)) onOverflow();
-      this.#extendGap(allPartitions, segment.lastMs + retryWindowMs);
+      this.#extendGap(segment.lastMs + retryWindowMs);
       this.#drop(segment);
       dropped.push(segment);
     }
     for (const segment of this.#ended.splice(0)) this.#storeIndex(segment);
-    for (const [scope, endMs] of this.#gaps) {
-      if (endMs > nowMs) continue;
-      this.#gaps.delete(scope);
-      this.#write({ kind: 'delete', key: gapKey(scope) }, false);
+    if (this.#gapEndMs > 0 && !this.hasGap) {
+      this.#gapEndMs = 0;
+      this.#write({ kind: 'delete', key: gapKey }, false);
     }
     if (dropped.length === 0) return;
     await commit.written();
@@ -195,15 +234,14 @@ export class AttemptStore implements AttemptLog {
       await removeRange(this.#deps, { from: segmentKey(number), to: segmentKey(number + 1) });
   }
 
-  /** Reads the gaps and the indexes. Only `openAttemptStore` calls this. */
+  /** Reads the gap and the indexes. Only `openAttemptStore` calls this. */
   async load(): Promise<void> {
     const { engine, running } = this.#deps;
-    for await (const [key, value] of engine.entries({ from: gapKey(0), to: segmentKey(0) })) {
-      const endMs = this.#open(key, value)?.getFloat64(0) ?? running.now() + retryWindowMs;
-      this.#gaps.set(viewOf(key).getUint32(2), endMs);
-    }
+    const gap = engine.get(gapKey);
+    if (gap !== undefined)
+      this.#gapEndMs = this.#open(gapKey, gap)?.getFloat64(0) ?? running.now() + retryWindowMs;
     for (;;) {
-      const rest = { from: segmentKey(this.#nextNumber), to: Uint8Array.of(prefix + 1), limit: 1 };
+      const rest = { from: segmentKey(this.#nextNumber), to: allSegments.to, limit: 1 };
       let first: DataView | undefined;
       for await (const [key] of engine.entries({ ...rest, keysOnly: true })) first = viewOf(key);
       if (first === undefined) return;
@@ -239,7 +277,7 @@ export class AttemptStore implements AttemptLog {
       for (let at = timeBytes; pack !== undefined && at < pack.byteLength; at += entryBytes)
         segment.index.add(hashAt(pack, at), segment.packs);
     }
-    if (!isWhole) this.#extendGap(allPartitions, segment.lastMs + retryWindowMs);
+    if (!isWhole) this.#extendGap(segment.lastMs + retryWindowMs);
     this.#ended.push(segment);
     return segment;
   }
@@ -317,10 +355,10 @@ export class AttemptStore implements AttemptLog {
     }
   }
 
-  #extendGap(scope: number, endMs: number): void {
-    if (endMs <= Math.max(this.#gaps.get(scope) ?? 0, this.#deps.running.now())) return;
-    this.#gaps.set(scope, endMs);
-    this.#put(gapKey(scope), endMs, new Uint8Array(0), true);
+  #extendGap(endMs: number): void {
+    if (endMs <= Math.max(this.#gapEndMs, this.#deps.running.now())) return;
+    this.#gapEndMs = endMs;
+    this.#put(gapKey, endMs, new Uint8Array(0), true);
   }
 
   #put(key: Uint8Array, timeMs: number, bytes: Uint8Array, sync: boolean): void {
@@ -348,10 +386,9 @@ function viewOf(bytes: Uint8Array, length = bytes.length): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, length);
 }
 
-function keyOf(kind: number, number: number, length: number): Uint8Array {
+function keyOf(number: number, length: number): Uint8Array {
   const key = allocateBytes(length);
-  key[0] = prefix;
-  key[1] = kind;
+  key.set(allSegments.from);
   setNumber(key, 2, number);
   return key;
 }
@@ -360,16 +397,12 @@ function setNumber(key: Uint8Array, at: number, number: number): void {
   for (let byte = 0; byte < 4; byte++) key[at + byte] = number >>> (24 - 8 * byte);
 }
 
-function gapKey(scope: number): Uint8Array {
-  return keyOf(section.gaps, scope, 6);
-}
-
 function segmentKey(number: number): Uint8Array {
-  return keyOf(section.segments, number, 6);
+  return keyOf(number, 6);
 }
 
 function partKey(segment: Segment, kind: number, number: number): Uint8Array {
-  const key = keyOf(section.segments, segment.number, 12);
+  const key = keyOf(segment.number, 12);
   key[6] = segment.slotBits;
   key[7] = kind;
   setNumber(key, 8, number);

@@ -44,6 +44,18 @@ const bugs: readonly Omit<BrokenVersion, 'repeats'>[] = [
     patches: [{ file: read, was: 'isForgotten(read.quorum, responses)', becomes: 'false' }],
   },
   {
+    name: 'new-replica-lacks-history',
+    bug: 'A new replica gets no request history, so a retry after a membership change overwrites a newer value.',
+    caughtBy: scenarios,
+    patches: [
+      {
+        file: 'src/reconfiguration/rebalance/attempt-copy.ts',
+        was: 'await store.attempts.adopt(entries);',
+        becomes: '',
+      },
+    ],
+  },
+  {
     name: 'unmarked-write-never-asks',
     bug: 'A write without the retry mark asks no other replica, so it is applied again by a replica that has skipped it.',
     caughtBy: scenarios,

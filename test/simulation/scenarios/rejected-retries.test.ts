@@ -231,6 +231,7 @@ describe('a write that is rejected before it reaches its key', () => {
     put: (how: object) => via('n1').put({ key, value, ...how }),
     delete: (how: object) => via('n1').delete({ key, ...how }),
     touch: (how: object) => via('n1').touch({ key, ...ttl(1), ...how }),
+    update: (how: object) => via('n1').update({ key, changes: increment(), ...how }),
     'linearizable put': (how: object) => via('n1').put({ key: keyOf('bank:k'), value, ...how }),
     transaction: (how: object) => via('n1').transact({ mutations: [put('k', 'mine')], ...how }),
   };
@@ -259,7 +260,6 @@ describe('a write that is rejected before it reaches its key', () => {
   test('the error describes one attempt if client libraries mark every later attempt', async () => {
     await start();
     await cluster.kill('n2', 'n3');
-    await expect(via('n1').update({ key, changes: increment(), ...retry })).rejects.toMatchObject(notApplied);
     await expect(writes.transaction(withGeneratedId(1, true))).rejects.toMatchObject(notApplied);
   });
 });

@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from 'vitest';
 import { ErrorReason, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
-import { at, increment, keyOf } from './harness/requests.ts';
+import { at, increment, keyOf, names } from './harness/requests.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
 const buckets = [{ name: 'latest', conflict_policy: 'last-write-wins' }];
@@ -96,6 +96,22 @@ test("a first attempt on a cut-off replica doesn't outlive a delete, even after 
   await cluster.heal();
   await cluster.inSync('k');
   expect(await cluster.get('n3', 'k')).toEqual([]);
+});
+
+test('new replicas get the history, so they recognize retries and accept new IDs', async () => {
+  const cluster = await SimulatedCluster.start();
+  const moved = names(8);
+  for (const key of moved) {
+    await cluster.put('n1', key, 'old', first);
+    await cluster.put('n1', key, 'new');
+  }
+  await cluster.change('n1', { add: ['n4', 'n5', 'n6'] });
+  await cluster.stop('n2');
+  for (const key of moved) {
+    await cluster.put('n4', key, 'old', retry);
+    expect(await cluster.get('n4', key)).toEqual(['new']);
+    await cluster.put('n4', key, 'last', ownId(2));
+  }
 });
 
 describe('after a disk is replaced', () => {

@@ -154,6 +154,8 @@ function verbOf(call: ReplicaCall['call']): string {
       return `claim ${call.value.requestIds.length} IDs${call.value.processes.length > 0 ? ' everywhere' : ''} of`;
     case 'releaseClaims':
       return `release ${call.value.abandoned.length} abandoned and ${call.value.completed.length} completed claims`;
+    case 'readAttempts':
+      return 'read attempts';
     case 'copyClaims':
       return 'copy claims';
     case 'keepHint':
@@ -248,6 +250,8 @@ function resultOf(reply: ReplicaReply['reply']): string {
       return `${grants[reply.value.grant - 1]} claim of`;
     case 'claimsReleased':
       return 'claims released';
+    case 'attemptPage':
+      return 'a page of attempts';
     case 'claimCopy':
       return `${reply.value.tags.length} claims and ${reply.value.gaps.length} gaps`;
     case 'hintKept':

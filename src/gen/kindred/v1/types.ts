@@ -532,8 +532,8 @@ export const ErrorReason = {
    */
   ERROR_REASON_RESUME_INVALID: 29,
   /**
-   * ERROR_REASON_REQUEST_FORGOTTEN - A retried write to a linearizable key was not executed. Other writes have changed the key since the first attempt,
-   * and Kindred can no longer tell whether that attempt was applied. Read the key to check its state. Code: `ABORTED`.
+   * ERROR_REASON_REQUEST_FORGOTTEN - A retried write was not executed. Other writes have changed the key since the first attempt, and Kindred can no
+   * longer tell whether that attempt was applied. Read the key to check its state. Code: `ABORTED`.
    */
   ERROR_REASON_REQUEST_FORGOTTEN: 30,
   /**
@@ -1049,22 +1049,19 @@ export interface WriteOptions {
   durability: Durability;
   /**
    * A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write, so that Kindred
-   * can recognize the retry instead of applying it again. For linearizable buckets, see `retry`. In other buckets, a
-   * replica recognizes a retry if it received the first attempt. The replica remembers the ID for as long as the
-   * written version exists, and for a short time afterward. A retry that isn't recognized can overwrite a newer value,
-   * unless it has a context. If you reuse the ID for a different value or TTL, the call fails with `INVALID_ARGUMENT`
-   * (`REQUEST_ID_REUSED`). Default: empty, in which case a retried write may be applied twice.
+   * can recognize the retry instead of applying it again. At `QUORUM` or above, and in a linearizable bucket, an ID
+   * takes effect at most once within 10 minutes. A later retry may count as a new write, and can then overwrite a newer
+   * value, unless it has a context. If you reuse the ID for a different value or TTL, the call fails with
+   * `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty, in which case a retried write may be applied twice.
    */
   requestId: Uint8Array;
   /**
    * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry any
-   * write, so that a replica that doesn't know the ID asks the others. See also `UpdateRequest.options`. Default: false.
+   * write. If Kindred can't tell whether an earlier attempt was applied, a marked retry fails with `ABORTED`
+   * (`REQUEST_FORGOTTEN`), whereas an unmarked one is executed. See also `UpdateRequest.options`.
    *
-   * In a linearizable bucket, a marked retry that arrives within 10 minutes of the first attempt is never applied a
-   * second time, no matter how often the key was written in between. If Kindred can't tell whether an earlier attempt
-   * was applied, the call fails with `ABORTED` (`REQUEST_FORGOTTEN`). A later retry is recognized as long as a replica
-   * still has its ID, and otherwise counts as a new write. Each node keeps at least its last 1,000,000 IDs. A write
-   * with a revision condition or a context never overwrites a newer value, no matter when you retry it.
+   * Set it to false on a first attempt. If it is unset, and the write has an ID but no start deadline, a put or delete
+   * in a last-write-wins bucket first asks the other replicas, which takes one more round trip.
    */
   retry?:
     | boolean
