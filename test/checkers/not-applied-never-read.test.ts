@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { noUses, takeUses } from './exemptions.ts';
 import { HandMadeHistory, notApplied, seen } from './hand-made-history.ts';
 import { notAppliedNeverRead } from './not-applied-never-read.ts';
 
@@ -70,28 +69,9 @@ test('a later attempt explains only what is stored after it has started', () => 
   expect(violations(again().witness(stored, 3))).toHaveLength(1);
 });
 
-test('a retry that the state rejects may miss an attempt that is in the network, which is counted', () => {
-  takeUses();
-  expect(violations(retried().witness(stored, 12).read(20, 21, 'a1', [stored]))).toEqual([]);
-  expect(takeUses()).toEqual({ ...noUses(), 'attempt-in-network': 1 });
-});
-
-test('a draining node rejects a retry without reading its mark, which is counted', () => {
-  takeUses();
-  expect(violations(retried(notApplied(14, 23)).witness(stored, 3))).toEqual([]);
-  expect(takeUses()).toEqual({ ...noUses(), 'unread-retry': 1 });
-});
-
-test('a retry may miss a replaced attempt that its replica has forgotten, which is counted', () => {
-  const check = (history: HandMadeHistory, startedMs: number): number =>
-    notAppliedNeverRead(history.history(), history.run([], { startedMs: new Map([['n1', startedMs]]) }))
-      .length;
-  const replaced = retried().witness(stored, 3).put('v2', 6, 7, 'a2');
-  takeUses();
-  expect(check(replaced, 8)).toBe(0);
-  expect(takeUses()).toEqual({ ...noUses(), 'forgotten-request': 1 });
-  expect(check(replaced, 0)).toBe(1);
-  expect(check(retried().witness(stored, 3), 8)).toBe(1);
+test('reports a rejected retry whose first attempt was in the network, or had been replaced', () => {
+  expect(violations(retried().witness(stored, 12).read(20, 21, 'a1', [stored]))).toHaveLength(1);
+  expect(violations(retried().witness(stored, 3).put('v2', 6, 7, 'a2'))).toHaveLength(1);
 });
 
 test('reports a request whose attempts were all rejected', () => {
