@@ -9,7 +9,7 @@
  *     npm run compatibility -- programs                    compare the results of programs.ts with those of the release's server
  */
 import { join } from 'node:path';
-import { parseArgs } from 'node:util';
+import { parseArgs, stripVTControlCharacters } from 'node:util';
 import { languages } from '../../clients/conformance/languages.ts';
 import { root } from '../command.ts';
 import { extractFromRelease, previousCommit, previousRelease } from '../releases.ts';
@@ -63,7 +63,7 @@ function problemOf(outcome: Outcome): string[] {
     case 'passed':
       return expected === undefined ? [] : [`PASSED ${name}, although it is listed as a difference`];
     case 'failed':
-      return expected?.test(outcome.failure) ? [] : [`BREAK ${name}\n${outcome.failure}`];
+      return expected?.test(stripVTControlCharacters(outcome.failure)) ? [] : [`BREAK ${name}\n${outcome.failure}`];
   }
 }
 
