@@ -4,7 +4,7 @@ import { covers, emptyClock, sameDot } from '../core/causality/clocks.ts';
 import { mayBeUnmarkedRetry, withKnownEpochs } from '../core/causality/coordinated-write.ts';
 import type { ReadNeed } from '../core/causality/read-first.ts';
 import { type CausalContext, emptyContext, type VersionedRecord } from '../core/causality/record.ts';
-import type { FoundAttempt } from '../core/causality/request-memory.ts';
+import { type FoundAttempt, mayHaveReplacedDuplicate } from '../core/causality/request-memory.ts';
 import {
   areMajorities,
   nodesWithin,
@@ -27,7 +27,7 @@ export interface ReadBeforeWriteDependencies
   extends Pick<CoordinatorParts, 'env' | 'self' | 'lists' | 'clientOf' | 'slow'> {
   readonly replica: Pick<CoordinatingReplica, 'mayBeRetry'>;
   readonly repairs: Pick<Repairs, 'later'>;
-  readonly readsFor: (operation: WriteOperation) => Pick<ReadCoordinator, 'peek'>;
+  readonly readsFor: (operation: WriteOperation) => Pick<ReadCoordinator, 'peek' | 'read'>;
 }
 
 /** The fractions of the remaining time for the steps that a write may be able to do without. */
@@ -63,7 +63,8 @@ export async function readBeforeWrite(
   const { clock } = deps.env;
   const isBackdated = intent.requestId !== undefined && winsByTimestamp(intent, bucket);
   const startedMs = isBackdated ? clock.monotonicMs() : undefined;
-  const read = await readRecords(deps, operation, plan, need, undefined);
+  let read = await readRecords(deps, operation, plan, need, undefined);
+  if (mayRejectForDuplicate(operation, read)) read = await repaired(deps, operation, read);
   const { peers, found } = read;
   const asFirstAttempt = (): PeerRecords => ({
     peers,
@@ -84,6 +85,26 @@ export async function readBeforeWrite(
   const last = hasAttempt ? read : await readRecords(deps, operation, plan, need, attempt);
   const isAttemptOutranked = isOutranked(operation, plan, last, attempt, responses);
   return { peers: last.peers, found: last.found, attempt, isAttemptOutranked };
+}
+
+/** Returns true if the write requires an absent key, and one of the versions that it has found may be a replaced attempt. */
+function mayRejectForDuplicate({ intent }: WriteOperation, { merged, isStrict }: ReadRecords): boolean {
+  if (intent.kind !== 'write' || intent.causality.kind !== 'blind' || intent.causality.mode !== 'reject')
+    return false;
+  return isStrict && merged !== undefined && mayHaveReplacedDuplicate(merged);
+}
+
+/** Rejects with OperationError. */
+async function repaired(
+  { readsFor }: ReadBeforeWriteDependencies,
+  operation: WriteOperation,
+  read: ReadRecords,
+): Promise<ReadRecords> {
+  const { bucket, recordKey, deadlineMs } = operation;
+  const strength = quorumLevelOf(operation.strength);
+  const reading = { bucket, recordKey, strength, fallback: [], minContext: undefined, deadlineMs };
+  const { record } = await readsFor(operation).read(reading);
+  return { ...read, found: record, merged: record };
 }
 
 /** An unmarked write looks for an earlier attempt only if its read can't rule one out. */

@@ -80,7 +80,8 @@ export interface ReplicaMerge {
   /** True to read whichever replicas are up, and to skip a partition that has none. */
   readonly allowsIncomplete: boolean;
   /** Combines one or more records of a key. */
-  merge(records: readonly Uint8Array[]): Uint8Array;
+  /** Returns `undefined` if the key must be read instead. */
+  merge(records: readonly Uint8Array[]): Uint8Array | undefined;
 }
 
 export interface ScannedContent<Read> {
@@ -340,9 +341,9 @@ export class PartitionScan<Read> {
           const intact = versions.flatMap(({ record }) => (record === undefined ? [] : [record]));
           // A corrupt record may have been the newest one, so it takes a read to replace it.
           if (intact.length === versions.length || replicas.allowsIncomplete) {
-            if (intact.length > 0)
-              found.push({ kind: 'held', recordKey: joined.key, record: replicas.merge(intact) });
-            continue;
+            const record = intact.length > 0 ? replicas.merge(intact) : undefined;
+            if (record !== undefined) found.push({ kind: 'held', recordKey: joined.key, record });
+            if (record !== undefined || intact.length === 0) continue;
           }
         }
         differing.push({ at: found.length, recordKey: joined.key });

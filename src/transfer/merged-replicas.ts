@@ -3,6 +3,7 @@
 import { successorOf } from '../core/bytes.ts';
 import { mergeRecords } from '../core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../core/causality/record-codec.ts';
+import { mayHaveReplacedDuplicate } from '../core/causality/request-memory.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
 import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
@@ -23,10 +24,8 @@ export function replicaMerge({ conflictPolicy }: Bucket, allowsIncomplete: boole
       if (conflictPolicy === 'linearizable')
         return records.reduce((a, b) => (stampOf(b) > stampOf(a) ? b : a));
       const decoded = records.map((bytes) => decodeRecord(bytes, crc32));
-      return encodeRecord(
-        decoded.reduce((a, b) => mergeRecords(a, b, conflictPolicy)),
-        crc32,
-      );
+      const merged = decoded.reduce((a, b) => mergeRecords(a, b, conflictPolicy));
+      return mayHaveReplacedDuplicate(merged) && !allowsIncomplete ? undefined : encodeRecord(merged, crc32);
     },
   };
 }

@@ -83,6 +83,11 @@ export function hasSeenRequest(
   return hasSeen(version.dot) || duplicatesOf(version, held, requests).some(hasSeen);
 }
 
+/** Returns true if R2 may drop a version. Only a replica with the history can tell, so it takes a read that repairs. */
+export function mayHaveReplacedDuplicate({ versions }: VersionedRecord): boolean {
+  return versions.length > 1 && versions.some(({ requestId }) => requestId !== undefined);
+}
+
 /**
  * Applies R2 to the merge of `a` and `b`. A duplicate counts as superseded in either of these cases:
  * - The clock of a remaining version from another request covers it.

@@ -1,8 +1,8 @@
 /** A request ID names one write in sibling and last-write-wins buckets, whatever happens between its attempts. */
 
 import { describe, expect, test } from 'vitest';
-import { ErrorReason, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
-import { at, increment, keyOf, names } from './harness/requests.ts';
+import { BlindWrite, ErrorReason, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
+import { at, collect, increment, keyOf, names } from './harness/requests.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
 const buckets = [{ name: 'latest', conflict_policy: 'last-write-wins' }];
@@ -96,6 +96,37 @@ test("a first attempt on a cut-off replica doesn't outlive a delete, even after 
   await cluster.heal();
   await cluster.inSync('k');
   expect(await cluster.get('n3', 'k')).toEqual([]);
+});
+
+describe('a deleted first attempt that a replica still has', () => {
+  async function strand(): Promise<SimulatedCluster> {
+    const settings = { anti_entropy: { enabled: false }, hints: { bytes_max: 0 } };
+    const cluster = await SimulatedCluster.start({ settings });
+    let isLost = true;
+    cluster.hold(({ from, to, call }) => isLost && [from, to].includes('n3') && call.$case === 'merge');
+    await cluster.put('n3', 'k', 'old', at('one', first.options));
+    await cluster.cut('n3');
+    await cluster.put('n1', 'k', 'old', retry);
+    await cluster.delete('n1', 'k');
+    await cluster.heal();
+    isLost = false;
+    return cluster;
+  }
+
+  test("isn't exported", async () => {
+    const cluster = await strand();
+    const pages = await collect(cluster.node('n3').exports.export({ range: {} }));
+    const versions = pages.flatMap(({ records }) => records).flatMap((record) => record.versions);
+    expect(versions.filter(({ version }) => version?.body?.$case === 'value')).toEqual([]);
+  });
+
+  test("doesn't stop a put that requires an absent key", async () => {
+    const cluster = await strand();
+    await cluster.put('n3', 'k', 'new', {
+      causality: { $case: 'blind', value: BlindWrite.BLIND_WRITE_REJECT },
+    });
+    expect(await cluster.get('n1', 'k')).toEqual(['new']);
+  });
 });
 
 test('new replicas get the history, so they recognize retries and accept new IDs', async () => {
