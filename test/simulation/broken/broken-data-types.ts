@@ -54,6 +54,7 @@ export const brokenDataTypes: readonly BrokenVersion[] = [
     repeats: 'expiry decided by a single replica: Kindred up to release 0.4.0',
     caughtBy: 'test/simulation/ttl-counters.test.ts',
     patches: [
+      { file: update, was: "hasQuorum: rules.peers === 'quorum'", becomes: 'hasQuorum: true' },
       { file: readFirst, was: 'if (isExpiredState(state, nowMicros))', becomes: 'if (false)' },
       {
         file: readFirst,
