@@ -155,7 +155,8 @@ func (c *Client) route(op *operation, last *endpoint) *endpoint {
 		}
 	}
 	next := c.endpoints.next(last)
-	if c.routing != nil && next.rank() >= ejectedRank {
+	// A retry prefers a slow listed endpoint to the discovered ones, which include the other shards of a draining machine.
+	if c.routing != nil && next.rank() >= ejectedRank && (last == nil || !next.responds()) {
 		if discovered := c.routing.usable(last); discovered != nil {
 			return discovered
 		}

@@ -96,6 +96,9 @@ func (e *endpoint) usable() bool {
 
 func (e *endpoint) ejected() bool { return e.health.ejected.Load() }
 
+// responds is like usable, but also accepts an endpoint that is ejected only for being slow.
+func (e *endpoint) responds() bool { return e.health.mayLead() && e.state() == connectivity.Ready }
+
 func (e *endpoint) rank() int {
 	if e.ejected() {
 		return max(ejectedRank, rankOf(e.state()))
@@ -202,7 +205,8 @@ func dialAll(addresses []string, o *options) (*endpoints, error) {
 //
 // On a retry, the caller passes the endpoint of the previous attempt. The search starts just after that endpoint, and
 // picks it again only if all others are down. An endpoint that is down has the lowest priority, because calls to it
-// fail immediately.
+// fail immediately. An ejected endpoint that responds to probes isn't down: a node stays ejected for a while after its
+// restart, so during a rolling restart, the draining node can be the only one that isn't.
 func (es *endpoints) next(last *endpoint) *endpoint {
 	all := es.active()
 	start := slices.Index(all, last) + 1
@@ -222,6 +226,8 @@ func (es *endpoints) next(last *endpoint) *endpoint {
 		rank := e.rank()
 		if e == last {
 			rank += retryRank
+		} else if last != nil && rank == ejectedRank && e.responds() {
+			rank = retryRank - 1
 		}
 		if rank == 0 {
 			return e

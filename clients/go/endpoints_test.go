@@ -63,6 +63,24 @@ func TestFailedEndpointIsSkippedUntilItRecovers(t *testing.T) {
 	}
 }
 
+// A node stays ejected for a while after its restart, so the node that drains next can be the only one that isn't.
+func TestRetryPrefersSlowEndpointToFailedOne(t *testing.T) {
+	c := dialNodes(t, []*fakeNode{startNode(t, func(*fakeNode) {}), startNode(t, func(*fakeNode) {})})
+	draining, restarted := c.endpoints.all[0], c.endpoints.all[1]
+	waitUntil(t, "the client connects", func() bool { return draining.usable() && restarted.usable() })
+	restarted.health.ejected.Store(true)
+	if c.route(new(operation), draining) != draining {
+		t.Error("the retry went to a silent endpoint")
+	}
+	restarted.health.busy.Store(true)
+	if c.route(new(operation), draining) != restarted {
+		t.Error("the retry went to the endpoint that had just failed")
+	}
+	if c.route(new(operation), nil) != draining {
+		t.Error("a first attempt went to an ejected endpoint")
+	}
+}
+
 func TestNewClientRejectsInvalidArguments(t *testing.T) {
 	tests := map[string]func() (*Client, error){
 		"no endpoints":         func() (*Client, error) { return NewClient(nil) },

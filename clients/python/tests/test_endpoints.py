@@ -64,6 +64,16 @@ def test_prefers_retrying_a_working_endpoint_to_a_broken_one() -> None:
     assert endpoints.pick((), [0]) == 0
 
 
+def test_a_retry_prefers_a_slow_endpoint_to_the_failed_one_and_its_shards() -> None:
+    endpoints = all_ready("draining:1", "restarted:1")
+    endpoints.health[1].ejected = True
+    assert endpoints.pick((), [0]) == 0
+    endpoints.health[1].busy = True
+    endpoints.ready(endpoints.index_of("draining:2"))
+    assert endpoints.pick((), [0]) == 1
+    assert {endpoints.pick() for _ in range(4)} == {0}
+
+
 def test_retries_a_single_endpoint() -> None:
     endpoints = all_ready("a:1")
     assert endpoints.pick((), [0, 0]) == 0

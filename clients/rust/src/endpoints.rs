@@ -291,25 +291,30 @@ impl Endpoints {
             self.next.fetch_add(1, Ordering::Relaxed);
         }
         let others = || round_robin().filter(|one| Some(one.address.as_str()) != avoided);
+        // A node stays ejected for a while after its restart, so during a rolling restart, the draining node can be the
+        // only one that isn't.
+        let responding = || others().filter(|one| avoided.is_some() && one.may_lead());
         others()
             .filter(|one| !one.is_ejected())
             .find_map(Endpoint::connection)
+            .or_else(|| responding().find_map(Endpoint::connection))
             .or_else(|| admitted().find_map(Endpoint::connection))
-            .or_else(|| self.usable_learned(false))
+            .or_else(|| self.usable_learned(false, avoided))
             .or_else(|| others().find_map(Endpoint::connection))
             .or_else(|| round_robin().find_map(Endpoint::connection))
-            .or_else(|| self.usable_learned(true))
+            .or_else(|| self.usable_learned(true, avoided))
     }
 
     /// Falls back to a discovered endpoint when all configured ones are down, for example because they left the
     /// cluster.
-    fn usable_learned(&self, ejected: bool) -> Option<Connection> {
+    fn usable_learned(&self, ejected: bool, avoided: Option<&str>) -> Option<Connection> {
         let learned = self.learned.read().unwrap_or_else(PoisonError::into_inner);
         learned
             .values()
             .filter(|one| self.regions.allows(&one.endpoint.address))
             .filter(|one| one.endpoint.is_ejected() == ejected)
-            .find_map(|one| one.endpoint.connection())
+            .filter_map(|one| one.endpoint.connection())
+            .min_by_key(|one| Some(one.address()) == avoided)
     }
 
     /// `discovery` is `None` for a configured endpoint.

@@ -297,7 +297,8 @@ export class Endpoints {
   #regions: Regions | undefined;
   /** All endpoints by address, including the discovered ones. Round-robin skips the discovered endpoints. */
   readonly #byAddress = new Map<string, Endpoint>();
-  readonly #picker = new EndpointPicker<Endpoint>('round-robin', ({ health }) => health.isEjected);
+  readonly #picker = new EndpointPicker<Endpoint>('round-robin');
+  readonly #fallbackPicker = new EndpointPicker<Endpoint>('round-robin');
   #monitor: Monitor | undefined;
   #changed = deferred();
   #problems: Promise<readonly ConnectionProblem[]> | undefined;
@@ -463,9 +464,12 @@ export class Endpoints {
   next(last?: Endpoint): Endpoint | undefined {
     if (this.#isUndecided) return undefined;
     const listed = this.#picker.next(this.#rotation, checkConnected, last);
-    if (listed?.health.isEjected === false) return listed;
-    const known = [...this.#byAddress.values()].filter((one) => one.isConnected && this.isAllowed(one));
-    return known.find(({ isUsable }) => isUsable) ?? listed ?? known[0];
+    // A retry prefers a slow listed endpoint to the discovered ones, which include the other shards of a draining machine.
+    if (listed !== undefined && (last === undefined ? !listed.health.isEjected : listed.health.mayLead))
+      return listed;
+    const isKnown = (one: Endpoint): boolean => one.isConnected && this.isAllowed(one);
+    const known = this.#fallbackPicker.next([...this.#byAddress.values()], isKnown, last);
+    return known?.health.mayLead === true ? known : (listed ?? known);
   }
 
   /** Returns the configured endpoint at a round-robin position, if it is usable. */

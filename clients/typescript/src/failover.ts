@@ -3,18 +3,27 @@
  * module with its own transport, so the module must not import gRPC or generated code.
  */
 
+import type { EndpointHealth } from './ejection-policy.ts';
+
+/** The part of an endpoint that the choice depends on. */
+interface Judged {
+  readonly health: Pick<EndpointHealth, 'isEjected' | 'mayLead'>;
+}
+
 /** Chooses among a client's endpoints. A rule that prefers one endpoint to another belongs here. */
-export class EndpointPicker<Endpoint> {
+export class EndpointPicker<Endpoint extends Judged> {
   readonly #order: 'round-robin' | 'as-listed';
-  readonly #isEjected: (endpoint: Endpoint) => boolean;
   #cursor = 0;
 
-  constructor(order: 'round-robin' | 'as-listed', isEjected: (endpoint: Endpoint) => boolean = () => false) {
+  constructor(order: 'round-robin' | 'as-listed') {
     this.#order = order;
-    this.#isEjected = isEjected;
   }
 
-  /** Returns the next usable endpoint, or undefined if there is none. The last resorts are `avoided`, and then an ejected endpoint. */
+  /**
+   * Returns the next usable endpoint, or undefined if there is none. The last resorts are an ejected endpoint that responds to probes,
+   * then `avoided`, and then a silent endpoint. A node stays ejected for a while after its restart, so during a rolling restart, the
+   * draining node can be the only one that isn't.
+   */
   next(
     endpoints: readonly Endpoint[],
     isUsable: (endpoint: Endpoint) => boolean,
@@ -22,12 +31,14 @@ export class EndpointPicker<Endpoint> {
   ): Endpoint | undefined {
     if (this.#order === 'as-listed') this.#cursor = 0;
     let lastResort: Endpoint | undefined;
+    let lowestRank = Number.POSITIVE_INFINITY;
     for (let passed = 0; passed < endpoints.length; passed++) {
       const endpoint = endpoints[this.#cursor++ % endpoints.length] as Endpoint;
       if (!isUsable(endpoint)) continue;
-      if (this.#isEjected(endpoint)) lastResort ??= endpoint;
-      else if (endpoint === avoided) lastResort = endpoint;
-      else return endpoint;
+      const { isEjected, mayLead } = endpoint.health;
+      if (!isEjected && endpoint !== avoided) return endpoint;
+      const rank = (mayLead ? 0 : 2) + (endpoint === avoided ? 1 : 0);
+      if (rank < lowestRank) [lastResort, lowestRank] = [endpoint, rank];
     }
     return lastResort;
   }

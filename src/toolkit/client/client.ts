@@ -83,7 +83,7 @@ export class ClusterClient {
   readonly #monitored: readonly Endpoint[];
   readonly #options: ClientOptions & ConnectionOptions;
   readonly #connections = new Map<string, NodeConnection>();
-  readonly #picker = new EndpointPicker<Endpoint>('as-listed', ({ health }) => health.isEjected);
+  readonly #picker = new EndpointPicker<Endpoint>('as-listed');
   /** A survey that has used up one wait doesn't delay any further attempts. */
   #awaitedSurvey: Promise<void> | undefined;
   readonly #probeCluster: ClusterProbe = async (address, signal) =>

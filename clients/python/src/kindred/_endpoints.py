@@ -164,7 +164,8 @@ class Endpoints:
         recent = self._recent(tried)
         candidates = active[start:] + active[:start]
         best = min(candidates, key=lambda index: self._rank(index, recent))
-        if not self._works(best):
+        # A retry prefers a slow endpoint to the discovered ones, which include a draining machine's shards.
+        if not (self._works(best) or (tried and self.may_lead(best))):
             discovered = filter(self.regions.allows, range(self.configured, len(self.addresses)))
             return next((index for index in discovered if self.is_ready(index) and index not in tried), best)
         return best
@@ -210,7 +211,9 @@ class Endpoints:
         state = self._states[index]
         return (
             state is Reachability.BROKEN,
-            self.health[index].ejected,
+            not self.health[index].may_lead,
+            # A node stays ejected for a while after its restart, but it is better than one that drains.
             index in recent,
+            self.health[index].ejected,
             state is not Reachability.READY,
         )

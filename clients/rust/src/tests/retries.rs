@@ -53,6 +53,22 @@ async fn a_transient_failure_is_retried_with_the_same_request_id() {
 }
 
 #[tokio::test]
+async fn a_retry_prefers_a_slow_endpoint_to_the_failed_one() {
+    let draining = Node::start(|_| draining()).await;
+    let restarted = Node::start(|_| Reply::Success(stored(1))).await;
+    let client = client_of(&[&draining, &restarted]).connect().await.unwrap();
+    let endpoints = &client.inner.endpoints;
+    assert_eq!(endpoints.reachable(Duration::from_secs(60)).await.len(), 2);
+    let slow = endpoints.at(&restarted.address, None).unwrap();
+    let next = async |avoided| endpoints.next(avoided).await.unwrap().address().to_owned();
+    slow.health().is_ejected = true;
+    assert_eq!(next(Some(&draining.address)).await, draining.address);
+    slow.health().is_busy = true;
+    assert_eq!(next(Some(&draining.address)).await, restarted.address);
+    assert_eq!(next(None).await, draining.address);
+}
+
+#[tokio::test]
 async fn each_write_gets_its_own_request_id() {
     let node = Node::start(|_| Reply::Success(stored(1))).await;
     let client = client_of(&[&node]).connect().await.unwrap();

@@ -141,6 +141,7 @@ final class EndpointPool {
     long start = position(busy);
     Endpoint connecting = null;
     Endpoint ejected = null;
+    Endpoint slow = null;
     Endpoint any = null;
     for (int i = 0; i < seeds.size(); i++) {
       Endpoint endpoint = seeds.get(Math.floorMod(start + i, seeds.size()));
@@ -150,6 +151,7 @@ final class EndpointPool {
       ConnectivityState state = endpoint.connect();
       if (endpoint.health().isEjected()) {
         ejected = state == ConnectivityState.READY ? endpoint : ejected;
+        slow = state == ConnectivityState.READY && endpoint.mayLead() ? endpoint : slow;
         // Skip its place in the rotation, or the next endpoint would get all of its calls.
         cursor.addAndGet(RUN_CALLS);
       } else if (state == ConnectivityState.READY) {
@@ -158,6 +160,11 @@ final class EndpointPool {
         connecting = endpoint;
       }
       any = any == null ? endpoint : any;
+    }
+    if (last != null && slow != null) {
+      // A node stays ejected for a while after its restart, so during a rolling restart, the
+      // draining node can be the only one that isn't.
+      return slow;
     }
     if (last != null && regions.allows(last.address()) && last.isReady()) {
       return last;

@@ -73,6 +73,26 @@ class ListedRoutingTest {
     return nodes.stream().mapToInt(node -> node.placementRequests.get()).sum();
   }
 
+  @Test
+  void retryPrefersSlowEndpointToFailedOne() {
+    List<String> names = nodes.stream().limit(2).map(ScriptedNode::name).toList();
+    KindredClientBuilder builder = KindredClient.builder().endpoints(names);
+    try (KindredClient client = builder.channels(InProcessChannelBuilder::forName).build()) {
+      putsPerNode(client, 0);
+      EndpointPool pool = client.async().engine().pool();
+      Endpoint draining = pool.seeds().get(0);
+      Endpoint restarted = pool.seeds().get(1);
+      for (int tick = 0; tick < 2; tick++) {
+        draining.health().probeEnded(1_000_000, true);
+        restarted.health().probeEnded(290_000_000, true);
+        EndpointHealth.judge(System.nanoTime(), List.of(draining.health(), restarted.health()));
+      }
+      assertEquals(draining, pool.next(null));
+      assertEquals(draining, pool.next(null));
+      assertEquals(restarted, pool.next(draining));
+    }
+  }
+
   @ParameterizedTest
   @CsvSource({"0123, 6 6 0 0", "0133, 4 4 4 0", "01232, 4 4 4 0"})
   void prefersListedReplicasIfEveryEndpointIsOneNode(String advertised, String expected) {
