@@ -31,7 +31,10 @@ const guides = readdirSync(join(root, 'docs/develop'))
 const references = ['clients', 'keys', 'linearizable', 'protocols', 'replication'].map(
   (name) => `reference/${name}.md`,
 );
-const pages = [...new Set(['develop/linearizable.md', ...guides, ...references])].map((name) => {
+// The gRPC guide goes last, because it kills a node.
+const last = 'develop/grpc.md';
+const earlier = ['develop/linearizable.md', ...guides, ...references].filter((name) => name !== last);
+const pages = [...new Set(earlier), last].map((name) => {
   const text = readFileSync(join(root, 'docs', name), 'utf8');
   return { name, text, samples: samplesOf(name, text) };
 });
@@ -58,7 +61,7 @@ function samplesOf(name: string, text: string): Sample[] {
 
 /** Runs the gRPC guide's commands for a new project among the samples, with the repository's packages instead of newly installed ones. */
 function inProject(step: TranscriptStep): TranscriptStep {
-  if (!/^(npx buf generate|node shopping)/.test(step.command)) return step;
+  if (!/^(npx buf generate|node shopping|cp "\$KINDRED)/.test(step.command)) return step;
   const variables = `KINDRED="${root}" PATH="${root}/node_modules/.bin:$PATH"`;
   return { ...step, command: `(cd "$PROJECT"; ${variables}; ${step.command.replace(/^npx /, '')})` };
 }
