@@ -82,11 +82,17 @@ interface Features {
 interface Received {
   readonly method: string;
   readonly requestId: string;
+  /** True if the previous request had the same ID. */
+  readonly isSameId: boolean;
   /** True if a write is flagged as a possible retry. */
   readonly retry: boolean;
+  /** True if a write has an explicit `retry: false`. */
+  readonly isFirst: boolean;
   readonly isGenerated: boolean;
   readonly hasStartBy: boolean;
   readonly hasStartAfter: boolean;
+  /** True if the request arrived before its `start_after_micros`. */
+  readonly isEarly: boolean;
   /** The number of earlier attempts that the gRPC library reports. */
   readonly attemptsBefore: number;
   /** The UID of the cluster that the call names. */
@@ -287,13 +293,17 @@ export class ScriptedNode {
     const { requestId, requestIdGenerated, retry, startByMicros, startAfterMicros } =
       options !== undefined && 'requestId' in options ? options : WriteOptions.create();
     const nowMs = performance.now();
+    const id = Buffer.from(requestId).toString('base64');
     this.#received.push({
       method,
-      requestId: Buffer.from(requestId).toString('base64'),
+      requestId: id,
+      isSameId: id === this.#received.at(-1)?.requestId,
       retry: retry ?? false,
+      isFirst: retry === false,
       isGenerated: requestIdGenerated ?? false,
       hasStartBy: startByMicros !== undefined,
       hasStartAfter: startAfterMicros !== undefined,
+      isEarly: (startAfterMicros ?? 0) > nowMs * 1000 + (this.#features.clockOffsetMicros ?? 0),
       attemptsBefore: Number(metadata.get('grpc-previous-rpc-attempts') ?? 0),
       cluster: metadata.get(clusterHeader) ?? '',
       isHeld: this.#held?.isHolding === true,

@@ -62,7 +62,7 @@ type attempts struct {
 	origin *endpoint
 	// unknown is true if any attempt may have been applied. It stays true even if a later attempt is rejected.
 	unknown bool
-	// wait is the minimum delay before the next attempt. It is set when batch items fail.
+	// wait is the minimum delay before the next attempt. It is set when batch items fail, and for start deadlines.
 	wait time.Duration
 	// misconfigured describes a configuration error that made an endpoint unreachable. The client reports this error in
 	// preference to errors from endpoints that are merely down.
@@ -236,7 +236,9 @@ func (c *Client) choose(ctx context.Context, a *attempts) {
 // backOff records a failed attempt and waits until the next one is due. If there is none, it returns the final error.
 func (c *Client) backOff(ctx context.Context, a *attempts, f failure, abandoned bool) error {
 	ended := cmp.Or(ctx.Err(), c.closedError())
-	a.op.start.failed(c.monitor, f)
+	if a.op.start.options != nil {
+		a.wait = a.op.start.failed(c.monitor, f, a.op.staysInRegion)
+	}
 	failed := a.failed(f, ended)
 	delay, again := a.next(f, ended != nil, remaining(ctx))
 	if !again || abandoned && a.op.optional {

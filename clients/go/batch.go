@@ -110,7 +110,7 @@ func (c *Client) BatchWrite(ctx context.Context, mutations []Mutation, opts ...W
 	}
 	b.dropDefaults = func(i int) {
 		own := c.writeOptions(true, opts...)
-		own.RequestId = options.RequestId
+		own.RequestId, own.Retry = options.RequestId, options.Retry
 		all[i], _ = mutations[i].proto(own, i)
 	}
 	b.markRetries = func(pending []int) {

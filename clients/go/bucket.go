@@ -222,7 +222,7 @@ func (b *Bucket[T]) Update(
 		}
 		return Store(encoded), err
 	}, nil)
-	u.resolver, u.expiry, u.createsWithDefaultTTL = b.resolver(true), WithKeptExpiry(), true
+	u.resolver, u.expiry = b.resolver(true), WithKeptExpiry()
 	for _, opt := range expiry {
 		u.expiry = opt
 	}

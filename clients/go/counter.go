@@ -105,6 +105,17 @@ func (c *Counter) Add(ctx context.Context, n int64) (int64, error) {
 	return a.value, nil
 }
 
+// AddOnce is like [Counter.Add], but makes a call of its own with your request ID. If the outcome is unknown, call it
+// again with the same arguments. For 10 minutes, n counts at most once.
+func (c *Counter) AddOnce(ctx context.Context, n int64, id RequestID) (int64, error) {
+	response, err := c.field.changeWithID(ctx, &kindredv1.Change{Change: &kindredv1.Change_Count{Count: n}}, id, true)
+	if err != nil {
+		return 0, err
+	}
+	value, err := c.field.valueAfter(ctx, response)
+	return value.GetCount(), err
+}
+
 // Value reads the counter. It returns 0 if the counter does not exist.
 func (c *Counter) Value(ctx context.Context, opts ...ReadOption) (int64, error) {
 	value, err := c.field.read(ctx, opts)

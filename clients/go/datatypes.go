@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
@@ -17,7 +16,7 @@ import (
 
 // A DataTypeOption configures a CRDT handle. The options are [WithField], [WithInitialTTL], [WithExactCount] and any
 // [WriteOption]. A write option applies to every change made through the handle. [WithRequestID] has no effect, because
-// each change gets its own ID.
+// each change gets its own ID. To choose the ID of an addition, use [Counter.AddOnce].
 type DataTypeOption interface {
 	applyToDataType(*field)
 }
@@ -213,8 +212,12 @@ func (c *Client) field(bucket, key string, opts []DataTypeOption) field {
 
 // change applies a change in one call, with a new request ID.
 func (f *field) change(ctx context.Context, change *kindredv1.Change) (*kindredv1.UpdateResponse, error) {
-	id := NewRequestID()
-	op := operation{name: "update", write: true, key: f.key, requestID: id}
+	return f.changeWithID(ctx, change, NewRequestID(), false)
+}
+
+// changeWithID applies a change in one call. If resent is true, an earlier call may have used the ID.
+func (f *field) changeWithID(ctx context.Context, change *kindredv1.Change, id RequestID, resent bool) (*kindredv1.UpdateResponse, error) {
+	op := operation{name: "update", write: true, key: f.key, requestID: id, resent: resent}
 	if err := op.invalid(Value{}); err != nil {
 		return nil, err
 	}
@@ -227,27 +230,15 @@ func (f *field) change(ctx context.Context, change *kindredv1.Change) (*kindredv
 	op.staysInRegion = true
 	response, err := withDefaults(ctx, f.client, f.key, func(linearizable bool) (*kindredv1.UpdateResponse, error) {
 		options := f.client.writeOptions(linearizable, f.write...)
-		options.RequestId, options.Retry = id[:], nil
+		options.RequestId, options.Retry = id[:], new(resent)
 		request := &kindredv1.UpdateRequest{Key: f.key.proto(), Changes: []*kindredv1.Change{change}, Ttl: f.ttl, Options: options}
-		return unary(ctx, f.client, &op, request, markingRetries())
+		return unary(ctx, f.client, &op, request, kindredv1.KeyValueServiceClient.Update)
 	})
 	if err != nil {
 		return nil, err
 	}
 	f.client.observe(response.GetReport().GetTopologyEpoch())
 	return response, nil
-}
-
-// markingRetries wraps the Update RPC so that every call after the first is marked as a retry. When a node receives a
-// retry, it first checks whether the change has already been applied.
-func markingRetries() func(kindredv1.KeyValueServiceClient, context.Context, *kindredv1.UpdateRequest, ...grpc.CallOption) (*kindredv1.UpdateResponse, error) {
-	calls := 0
-	return func(kv kindredv1.KeyValueServiceClient, ctx context.Context, request *kindredv1.UpdateRequest, opts ...grpc.CallOption) (*kindredv1.UpdateResponse, error) {
-		if calls++; calls > 1 {
-			request.Options.Retry = proto.Bool(true)
-		}
-		return kv.Update(ctx, request, opts...)
-	}
 }
 
 // changeAndRead applies a change and returns the field's new value.

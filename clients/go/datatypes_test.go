@@ -58,7 +58,7 @@ func amounts(n *fakeNode) []int64 {
 }
 
 func TestChangesHaveRequestIDsAndMarkRetries(t *testing.T) {
-	n := startNode(t, counting(failing(codes.Unavailable, notApplied(ReasonNodeDraining))))
+	n := startNode(t, counting(failing(codes.Aborted, unknown(ReasonReplicaFailure))))
 	c := dialNodes(t, []*fakeNode{n}, WithWriteOptions(WithRequestID(RequestID{1})))
 	visits := c.Counter("b", "visits", WithConsistency(One), WithInitialTTL(time.Minute))
 	for want := int64(2); want <= 4; want += 2 {

@@ -252,10 +252,18 @@ func (keepExpiryOption) applyToPut(r *kindredv1.PutRequest) {
 }
 
 // inheritedExpiry keeps the expiration time that the key has when the put arrives.
-type inheritedExpiry struct{ fallback PutOption }
+type inheritedExpiry struct {
+	fallback          PutOption // Nil for a new key.
+	prefersDefaultTTL bool
+}
 
 func (o inheritedExpiry) applyToPut(r *kindredv1.PutRequest) {
-	o.fallback.applyToPut(r)
+	if o.fallback != nil {
+		o.fallback.applyToPut(r)
+	}
+	if o.prefersDefaultTTL {
+		r.PrefersDefaultTtl = new(true)
+	}
 	r.InheritsExpiry = new(true)
 }
 

@@ -163,7 +163,7 @@ func (r *regions) wait(ctx context.Context) {
 	}
 }
 
-// near returns where to retry a CRDT update that origin may have applied. Another region could count it twice, so the
+// near returns where to retry a CRDT update that origin may have applied. Another region may not see that attempt, so the
 // result is wanted only if that endpoint is known to be in the same region, or if the cluster has no regions.
 func (r *regions) near(ctx context.Context, origin, wanted *endpoint) *endpoint {
 	if wanted == origin {

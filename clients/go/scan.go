@@ -152,9 +152,10 @@ func newScan[T any](
 	c *Client, bucket string, content kindredv1.ScanRequest_Content, opts []ScanOption, item func(*kindredv1.ScanRow) T,
 ) *Scan[T] {
 	s := &scanSettings{request: &kindredv1.ScanRequest{
-		Range:   allKeys(bucket),
-		Content: content,
-		Options: new(kindredv1.ReadOptions),
+		Range:     allKeys(bucket),
+		Content:   content,
+		Options:   new(kindredv1.ReadOptions),
+		RowTokens: new(true),
 	}}
 	for _, opt := range opts {
 		opt.applyToScan(s)
@@ -199,12 +200,19 @@ func (s *Scan[T]) All(ctx context.Context) iter.Seq2[T, error] {
 
 func (s *Scan[T]) follow(ctx context.Context, yield func(T, error) bool) error {
 	return follow(ctx, s.client, operation{name: "scan"}, scanKind, s.open, func(m *kindredv1.ScanResponse) bool {
-		for _, row := range m.GetRows() {
+		limit := s.request.Limit
+		for i, row := range m.GetRows() {
+			if row.ResumeToken != nil {
+				s.advance(row.ResumeToken, limit, i+1)
+			}
 			if !yield(s.item(row), nil) {
 				return false
 			}
 		}
-		s.advance(m)
+		s.advance(m.GetResumeToken(), limit, len(m.GetRows()))
+		s.done = m.GetDone()
+		p := m.GetProgress()
+		s.progress = ScanProgress{Fraction: p.GetFraction(), Keys: p.GetRows(), Bytes: p.GetBytes()}
 		return !s.done && !s.atLimit
 	})
 }
@@ -213,20 +221,14 @@ func (s *Scan[T]) open(ctx context.Context, conn grpc.ClientConnInterface) (grpc
 	return kindredv1.NewKeyValueServiceClient(conn).Scan(ctx, s.request)
 }
 
-func (s *Scan[T]) advance(m *kindredv1.ScanResponse) {
-	s.request.ResumeToken = m.GetResumeToken()
-	s.done = m.GetDone()
-	if rows := uint64(len(m.GetRows())); s.request.Limit > 0 {
-		s.atLimit = rows >= s.request.Limit
-		s.request.Limit -= min(rows, s.request.Limit)
-	}
-	p := m.GetProgress()
-	s.progress = ScanProgress{Fraction: p.GetFraction(), Keys: p.GetRows(), Bytes: p.GetBytes()}
+// advance moves past the first rows of a message. The limit is the one that was left before that message.
+func (s *Scan[T]) advance(token []byte, limit uint64, rows int) {
+	s.atLimit = limit > 0 && uint64(rows) >= limit
+	s.request.ResumeToken, s.request.Limit = token, limit-min(uint64(rows), limit)
 }
 
-// ResumeToken returns a token that marks the scan's current position. Pass it to [WithResumeToken] to continue in a new
-// scan, through any node. The server sends one token per batch of keys, so the new scan may repeat some keys. No keys
-// are repeated if this scan stopped at the limit set by [WithLimit].
+// ResumeToken returns a token for the position after the last key that the scan has yielded. Pass it to
+// [WithResumeToken] to continue in a new scan, through any node.
 func (s *Scan[T]) ResumeToken() string { return tokenText(s.request.GetResumeToken()) }
 
 // Done reports whether the scan has yielded every key.

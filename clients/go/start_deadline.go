@@ -75,7 +75,9 @@ func (d *startDeadline) prepare(m *monitor, last bool, upload time.Duration) tim
 	return window
 }
 
-func (d *startDeadline) failed(m *monitor, f failure) {
+// failed records a failed attempt, and returns how long the next one must wait. Nodes rely on a CRDT update not being
+// retried before its first deadline has passed.
+func (d *startDeadline) failed(m *monitor, f failure, isUpdate bool) time.Duration {
 	switch {
 	case d.options.GetStartByMicros() == 0:
 	case Reason(f.detail.GetReason()) == ReasonLateWrite:
@@ -83,9 +85,14 @@ func (d *startDeadline) failed(m *monitor, f failure) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		m.clock.refreshAt = time.Time{}
-	case f.outcome() == OutcomeUnknown && !time.Now().Before(d.passesAt):
+	case f.outcome() != OutcomeUnknown:
+	case isUpdate && d.options.StartAfterMicros == nil:
+		d.options.StartAfterMicros = d.options.StartByMicros
+		return time.Until(d.passesAt) + clockLagMax
+	case !time.Now().Before(d.passesAt):
 		d.options.StartAfterMicros = d.options.StartByMicros
 	}
+	return 0
 }
 
 // allowResending sets the rules for resending a request while an attempt is still in flight.
@@ -116,7 +123,7 @@ func (a *attempts) newFlight(ctx context.Context, m *monitor, cancel func()) *fl
 	if !op.idempotent {
 		f.window = op.start.prepare(m, last, allowance)
 	}
-	// Another node can't tell whether an unresponsive one has applied a CRDT update, so it could count twice.
+	// Only the unresponsive node may know whether it has applied a CRDT update, so the update waits for it.
 	safe := !op.write || op.idempotent || f.window > 0 && !op.staysInRegion
 	if safe && !last && (op.at == nil || op.optional) {
 		f.cancel = cancel

@@ -127,7 +127,7 @@ func TestUpdateWritesTheExpiryThatItRead(t *testing.T) {
 	linearizable.Revision, withDeletion.Versions[1].Body = new(uint64(1)), nil
 	for name, test := range map[string]struct {
 		read *kindredv1.GetResponse
-		want int64 // Zero means keep_expiry.
+		want int64 // Zero means keep_expiry, or the bucket's default for an absent key.
 	}{
 		"one value":         {expiring(found("c", "a"), 7), 7},
 		"siblings":          {expiring(conflict("c", "a", "b", "c"), 7, 9, 8), 9},
@@ -142,7 +142,7 @@ func TestUpdateWritesTheExpiryThatItRead(t *testing.T) {
 			t.Fatal(err)
 		}
 		put := requests[*kindredv1.PutRequest](n)[0]
-		if put.GetExpireTime().GetSeconds() != test.want || put.GetKeepExpiry() != (test.want == 0) || !put.GetInheritsExpiry() {
+		if put.GetExpireTime().GetSeconds() != test.want || put.GetKeepExpiry() != (test.want == 0 && name != "absent") || !put.GetInheritsExpiry() {
 			t.Errorf("%s: got %v", name, put)
 		}
 	}

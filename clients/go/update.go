@@ -72,10 +72,8 @@ func WritingWith(opts ...WriteOption) UpdateOption {
 	return updateOption(func(u *update) { u.writeOptions = append(u.writeOptions, opts...) })
 }
 
-// Expiring sets the expiry of the value that an update stores. Pass [WithTTL], [WithExpireTime] or [WithKeptExpiry]. As
-// with any put, the default is the bucket's TTL, so an update without this option removes or resets the key's expiry.
-//
-// With [WithKeptExpiry], the update writes the expiration time that it read, so concurrent updates keep it too.
+// Expiring sets the expiry of the value that an update stores. Pass [WithTTL], [WithExpireTime] or [WithKeptExpiry].
+// Without this option, an update restarts the bucket's default TTL. If the bucket has none, the key keeps its expiry.
 func Expiring(expiry PutOption) UpdateOption {
 	return updateOption(func(u *update) { u.expiry = expiry })
 }
@@ -113,8 +111,6 @@ type update struct {
 	readOptions  []ReadOption
 	writeOptions []WriteOption
 	expiry       PutOption
-	// createsWithDefaultTTL makes WithKeptExpiry use the bucket's TTL if the key is absent.
-	createsWithDefaultTTL bool
 
 	// left is the number of write attempts that the update may still make.
 	left int
@@ -353,39 +349,32 @@ func (u *update) send(ctx context.Context, change Change) (*WriteResult, error) 
 	for _, opt := range u.writeOptions {
 		opts = append(opts, opt)
 	}
-	if expiry := u.expiryOfWrite(); expiry != nil {
-		opts = append(opts, expiry)
-	}
-	return u.client.put(ctx, u.key, change.value, opts)
+	return u.client.put(ctx, u.key, change.value, append(opts, u.expiryOfWrite()))
 }
 
-// expiryOfWrite returns the expiry option for the next put, or nil for the bucket's TTL.
+// expiryOfWrite returns the expiry option for the next put.
 //
-// For WithKeptExpiry, it asks the server to keep the key's current expiration time. The latest time that the update
-// read applies if the value is gone by then. A linearizable key needs no such fallback, because its put fails if the
-// value is gone.
+// Unless the caller has chosen an expiry, it asks the server to keep the key's current one. The latest time that the
+// update read applies if the value is gone by then, and a new key gets the bucket's default. A linearizable key needs
+// no such fallback, because its put fails if the value is gone.
 func (u *update) expiryOfWrite() PutOption {
-	if _, kept := u.expiry.(keepExpiryOption); !kept {
+	if _, kept := u.expiry.(keepExpiryOption); !kept && u.expiry != nil {
 		return u.expiry
 	}
+	inherited := inheritedExpiry{prefersDefaultTTL: u.expiry == nil}
 	var latest time.Time
 	for _, version := range u.versions {
 		switch {
 		case version.Deleted:
 		case version.ExpireTime.IsZero() || u.linearizable:
-			return inheritedExpiry{u.expiry}
+			inherited.fallback = WithKeptExpiry()
+			return inherited
 		case version.ExpireTime.After(latest):
 			latest = version.ExpireTime
+			inherited.fallback = WithExpireTime(latest)
 		}
 	}
-	switch {
-	case !latest.IsZero():
-		return inheritedExpiry{WithExpireTime(latest)}
-	case u.createsWithDefaultTTL:
-		return nil
-	default:
-		return inheritedExpiry{u.expiry}
-	}
+	return inherited
 }
 
 // conflict returns the error for an update that gives up. If cause is itself a ConflictError, it is flattened rather

@@ -172,7 +172,8 @@ func (op *operation) identify(o *kindredv1.WriteOptions) {
 func ensureRequestID(o *kindredv1.WriteOptions) {
 	if o.RequestId == nil {
 		id := NewRequestID()
-		o.RequestId = id[:]
+		// An explicit false spares the server the search for an earlier attempt.
+		o.RequestId, o.Retry = id[:], new(false)
 	}
 }
 

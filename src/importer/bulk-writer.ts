@@ -271,7 +271,7 @@ export class BulkWriter {
       causality:
         context === undefined ? { $case: 'blind', value: blind } : { $case: 'context', value: context },
       expiry,
-      options: requestId && { ...defaultOptions, requestId, ...(isInDoubt && { retry: true }) },
+      options: requestId && { ...defaultOptions, requestId, retry: isInDoubt },
     };
     return { $case: 'put', value };
   }

@@ -323,6 +323,8 @@ class Testee:
 async def merge(value: Any, request: Json) -> Json:
     """Changes or reads a CRDT."""
     match request:
+        case {"type": "counter", "number": number, "requestId": given}:
+            return {"value": str(await awaited(value.add_once(int(number), codec.to_bytes(given))))}
         case {"type": "counter", "number": number}:
             return {"value": str(await awaited(value.add(int(number))))}
         case {"type": "counter", "withExpiry": True}:

@@ -46,7 +46,8 @@ async def test_each_change_has_a_request_id_and_retries_are_flagged(
 ) -> None:
     write = WriteOptions(Consistency.ONE, request_id=b"0123456789abcdef")
     visits = make_client(node).counter("shop", "visits", ttl=timedelta(minutes=1), write=write)
-    node.script = [DRAINING]
+    unknown = types_pb2.WRITE_OUTCOME_UNKNOWN
+    node.script = [fail(grpc.StatusCode.ABORTED, types_pb2.ERROR_REASON_REPLICA_FAILURE, unknown)]
     assert [await awaited(visits.add()), await awaited(visits.subtract(3))] == [1, -2]
     first, again, other = updates(node)
     assert [request.options.retry for request in (first, again, other)] == [False, True, False]

@@ -152,7 +152,7 @@ impl BatchWrite {
                 if own.request_id.is_empty() {
                     own.request_id = batch_id.of_item(index).into();
                     // A caller that supplies its own ID may have sent the batch before, so mark the write as a retry.
-                    own.retry = self.options.id().map(|_| true);
+                    own.retry = Some(self.options.id().is_some());
                 }
                 proto::Mutation { op: Some(op) }
             });

@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tonic::Code;
 
+use crate::RequestId;
 use crate::error::{Error, Kind};
 use crate::exact::{self, Row};
 use crate::field::{Field, data_type};
@@ -124,6 +125,17 @@ impl Counter {
             exact: self.exact.map(|_| Arc::default()),
             ..Self::new(change(self.field))
         }
+    }
+
+    /// Adds `amount` in a call of its own, with your request ID, and returns the new value.
+    ///
+    /// If the outcome is unknown, call it again with the same arguments. For 10 minutes, the amount counts at most once.
+    pub async fn add_once(&self, amount: i64, id: RequestId) -> Result<i64, Error> {
+        let updated = self
+            .field
+            .update_with(Change::Count(amount), Some(id))
+            .await?;
+        Ok(self.field.value_after(updated).await?.count())
     }
 
     /// Adds `amount`, which may be negative, and returns the new value. The value stays within the range of an `i64`.

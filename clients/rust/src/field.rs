@@ -50,7 +50,16 @@ impl Field {
     }
 
     pub(crate) async fn update(&self, change: Change) -> Result<proto::UpdateResponse, Error> {
-        let id = RequestId::random();
+        self.update_with(change, None).await
+    }
+
+    /// `given` is the caller's own request ID, which an earlier call may have used.
+    pub(crate) async fn update_with(
+        &self,
+        change: Change,
+        given: Option<RequestId>,
+    ) -> Result<proto::UpdateResponse, Error> {
+        let id = given.unwrap_or_else(RequestId::random);
         let request = proto::UpdateRequest {
             key: Some(self.key.clone()),
             changes: vec![proto::Change {
@@ -70,12 +79,14 @@ impl Field {
             self.call(Kind::Write, resend, move |attempt, is_retry| {
                 let mut request = request.clone();
                 if let Some(options) = &mut request.options {
-                    options.retry = is_retry.then_some(true);
+                    options.retry = Some(is_retry || given.is_some());
                 }
                 attempt.update(request)
             })
         });
-        let updated = updated.await.map_err(|error| error.of(Some(id)))?;
+        let updated = updated
+            .await
+            .map_err(|error| error.of(Some(id)).after_earlier_call(given.is_some()))?;
         self.learn(updated.report.as_ref().map(|report| report.topology_epoch));
         Ok(updated)
     }
@@ -140,28 +151,18 @@ impl Field {
         Ok((self.field_of(value), expires))
     }
 
-    /// Sends a request with retries. `send` receives whether the attempt is a retry.
+    /// Sends a request with retries. `send` receives whether an earlier attempt may have been applied.
     async fn call<A, F>(
         &self,
         kind: Kind,
         resend: Resend,
-        mut send: impl FnMut(Attempt, bool) -> F + Send,
+        send: impl FnMut(Attempt, bool) -> F + Send,
     ) -> Result<A, Error>
     where
         F: Future<Output = Result<A, Status>> + Send,
     {
         let budget = self.client.inner.budget();
-        let mut is_retry = false;
-        retry::on_key(
-            &self.client,
-            kind,
-            &self.key,
-            budget,
-            resend,
-            true,
-            |attempt, _| send(attempt, std::mem::replace(&mut is_retry, true)),
-        )
-        .await
+        retry::on_key(&self.client, kind, &self.key, budget, resend, true, send).await
     }
 
     pub(crate) fn trace(&self) -> Trace {

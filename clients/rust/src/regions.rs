@@ -183,7 +183,7 @@ impl Regions {
         }
     }
 
-    /// Returns where to retry a CRDT update that `origin` may have applied. Another region could count it twice, so the
+    /// Returns where to retry a CRDT update that `origin` may have applied. Another region may not see it, so the
     /// result is `wanted` only if that endpoint is known to be in the same region, or if the cluster has no regions.
     pub(crate) async fn near(
         &self,

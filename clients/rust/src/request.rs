@@ -129,6 +129,8 @@ fn identify(options: &mut Option<proto::WriteOptions>) -> Option<RequestId> {
     let options = options.get_or_insert_default();
     if options.request_id.is_empty() {
         options.request_id = RequestId::random().into();
+        // An explicit false spares the server the search for an earlier attempt.
+        options.retry = Some(false);
     }
     RequestId::try_from(options.request_id.as_ref()).ok()
 }

@@ -144,8 +144,8 @@ impl<M: Send + 'static, T> Items<M, T> {
             if let Some(item) = self.left.next() {
                 return Poll::Ready(Some(Ok(item)));
             }
-            // Mark the message as consumed only when the consumer polls for another item. A consumer that stops while
-            // processing an item then receives that item again when it resumes.
+            // Mark the message as consumed only when the consumer polls for another item. A watch that stops while
+            // processing a change then receives that change again when it resumes.
             if let Some(message) = self.given.take() {
                 self.used = Some(message);
             }

@@ -37,6 +37,8 @@ pub(crate) struct Attempts {
     unknown: bool,
     failed_at: Option<String>,
     value_bytes: usize,
+    /// The minimum delay before the next attempt.
+    hold: Duration,
 }
 
 impl Attempts {
@@ -49,6 +51,7 @@ impl Attempts {
             unknown: false,
             failed_at: None,
             value_bytes: 0,
+            hold: Duration::ZERO,
         }
     }
 
@@ -180,7 +183,7 @@ impl Attempts {
             self.budget.attempts = self.budget.attempts.saturating_add(1);
         }
         let requested = failure.retry_after().unwrap_or_default();
-        let delay = self.backoff.next_delay().max(requested);
+        let delay = self.backoff.next_delay().max(requested).max(self.hold);
         if delay >= self.remaining() {
             return false;
         }
@@ -305,7 +308,7 @@ where
         match result {
             Ok(output) => return Ok(output),
             Err(error) => {
-                start.failed(&error, monitor);
+                attempts.hold = start.failed(resend, &error, monitor);
                 attempts.again_after(error).await?;
             }
         }

@@ -1,6 +1,7 @@
 //! Scans of a bucket, a group or a key range.
 
 use std::fmt;
+use std::future::poll_fn;
 use std::mem::take;
 use std::pin::Pin;
 use std::task::{Context as TaskContext, Poll};
@@ -84,6 +85,7 @@ impl Client {
             range: Some(request::key_range(bucket.into())),
             // Of the client's default read options, only the consistency level applies to scans.
             options: Some(self.inner.read.clone().only_strength().into()),
+            row_tokens: Some(true),
             ..ScanRequest::default()
         };
         Scan {
@@ -142,7 +144,8 @@ impl Scan {
     pub fn keys(self) -> ScanResults<Bytes> {
         self.results(Content::Keys, |message| {
             let rows = take(&mut message.rows).into_iter();
-            rows.map(|row| request::own_name(row.key)).collect()
+            rows.map(|row| (request::own_name(row.key), row.resume_token))
+                .collect()
         })
     }
 
@@ -150,7 +153,8 @@ impl Scan {
     pub fn entries(self) -> ScanResults<Entry> {
         self.results(Content::Versions, |message| {
             let rows = take(&mut message.rows).into_iter();
-            rows.map(|row| Entry::of(row.key, row.result)).collect()
+            rows.map(|row| (Entry::of(row.key, row.result), row.resume_token))
+                .collect()
         })
     }
 
@@ -167,10 +171,11 @@ impl Scan {
     fn results<T>(
         mut self,
         content: Content,
-        split: fn(&mut ScanResponse) -> Vec<T>,
+        split: fn(&mut ScanResponse) -> Vec<Row<T>>,
     ) -> ScanResults<T> {
         self.request.set_content(content);
         ScanResults {
+            row_token: None,
             begun_at: self.request.resume_token.clone(),
             items: Items::of(self.client.clone(), self, split),
         }
@@ -219,28 +224,39 @@ impl Resumable for Scan {
     }
 }
 
+/// A result, and the token that resumes the scan after it.
+type Row<T> = (T, Option<Bytes>);
+
 /// A [`Stream`] of scan results. It reads only while it is polled, and dropping it ends the scan.
 #[must_use = "a scan does nothing until its results are polled"]
 pub struct ScanResults<T> {
-    items: Items<ScanResponse, T>,
+    items: Items<ScanResponse, Row<T>>,
+    /// The token of the latest result, until the stream is polled again.
+    row_token: Option<Bytes>,
     begun_at: Bytes,
 }
 
 impl<T> ScanResults<T> {
     /// Returns the next result, or `None` after the last one.
     pub async fn next(&mut self) -> Option<Result<T, Error>> {
-        self.items.next().await
+        poll_fn(|task| self.poll_row(task)).await
     }
 
-    /// Returns a token for [`Scan::resume`] that works on any node.
-    ///
-    /// The resumed scan repeats the result of the latest call to `next`. It may also repeat earlier keys, because the
-    /// server sends one token per batch of keys. No keys are repeated if this scan reached its limit and `next`
-    /// returned `None`.
+    fn poll_row(&mut self, task: &mut TaskContext<'_>) -> Poll<Option<Result<T, Error>>> {
+        self.row_token = None;
+        self.items.poll_next(task).map_ok(|(item, token)| {
+            self.row_token = token;
+            item
+        })
+    }
+
+    /// Returns a token for [`Scan::resume`] that works on any node. The resumed scan starts after the last key that
+    /// this one has returned.
     #[must_use]
     pub fn resume_token(&self) -> &Bytes {
         let used = self.items.used.as_ref();
-        used.map_or(&self.begun_at, |message| &message.resume_token)
+        let before = used.map_or(&self.begun_at, |message| &message.resume_token);
+        self.row_token.as_ref().unwrap_or(before)
     }
 
     /// Returns true if the scan has returned all keys.
@@ -270,7 +286,7 @@ impl<T: Unpin> Stream for ScanResults<T> {
     type Item = Result<T, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, task: &mut TaskContext<'_>) -> Poll<Option<Self::Item>> {
-        self.items.poll_next(task)
+        self.poll_row(task)
     }
 }
 

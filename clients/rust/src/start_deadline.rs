@@ -30,7 +30,7 @@ pub(crate) enum Resend {
     Transaction {
         value_bytes: usize,
     },
-    /// The sequence number of an exact counter prevents duplicates. Any other CRDT update could count twice.
+    /// The sequence number of an exact counter prevents duplicates. Any other CRDT update waits for its node.
     Crdt {
         is_exact: bool,
     },
@@ -111,15 +111,26 @@ impl StartDeadline {
         self.by_micros.is_some()
     }
 
-    pub(crate) fn failed(&mut self, error: &Error, monitor: &Monitor) {
-        let by_micros = self.by_micros.take();
-        let has_passed = self.passes_at.take().is_some_and(|at| Instant::now() >= at);
+    /// Records a failed attempt, and returns how long the next one must wait.
+    pub(crate) fn failed(&mut self, resend: Resend, error: &Error, monitor: &Monitor) -> Duration {
+        let attempt = self.by_micros.take().zip(self.passes_at.take());
         if error.detail().is_some_and(|one| one.reason == LATE_WRITE) {
             self.was_late = true;
             monitor.clock().refresh_at = None;
-        } else if has_passed && error.outcome() == Some(Outcome::Unknown) {
-            self.after_micros = by_micros;
+        } else if let Some((by_micros, passes_at)) = attempt
+            && error.outcome() == Some(Outcome::Unknown)
+        {
+            let now = Instant::now();
+            // Nodes rely on a CRDT update not being retried before its first deadline has passed.
+            let is_held = matches!(resend, Resend::Crdt { .. }) && self.after_micros.is_none();
+            if is_held || now >= passes_at {
+                self.after_micros = Some(by_micros);
+            }
+            if is_held {
+                return (passes_at + CLOCK_LAG_MAX).saturating_duration_since(now);
+            }
         }
+        Duration::ZERO
     }
 
     fn choose(&mut self, monitor: &Monitor, upload: Duration) -> Option<Duration> {

@@ -83,8 +83,8 @@ impl<T, F> Update<T, F> {
     }
 
     /// Keeps the expiration of the value that the update read, or the latest expiration if it read siblings. A new key
-    /// gets the bucket's default TTL. Without this option or [`ttl`](Self::ttl), every update resets the expiration to
-    /// the bucket's default.
+    /// gets the bucket's default TTL. Without this option or [`ttl`](Self::ttl), an update restarts the bucket's default
+    /// TTL, and keeps the expiration only if the bucket has none.
     pub fn keep_expiry(mut self) -> Self {
         self.options.keep_expiry = true;
         self

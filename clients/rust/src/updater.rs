@@ -125,7 +125,7 @@ impl<'a> Updater<'a> {
             };
             let expiry = match self.ttl {
                 Some(ttl) => Some(put_request::Expiry::Ttl(wire_duration(ttl))),
-                None => kept_expiry(&found).filter(|_| self.keep_expiry),
+                None => kept_expiry(&found),
             };
             let is_linearizable = found.revision().is_some();
             let current = self.resolve(found, false).map_err(not_applied)?;
@@ -139,7 +139,11 @@ impl<'a> Updater<'a> {
             };
             let options = self.write.clone();
             match Box::pin(self.write(value.clone(), &current.context, expiry, options)).await {
-                Ok(written) => return Box::pin(self.resolve_siblings(value, written, races)).await,
+                Ok(written) => {
+                    // A merge never restarts the bucket's TTL.
+                    self.keep_expiry = true;
+                    return Box::pin(self.resolve_siblings(value, written, races)).await;
+                }
                 // A linearizable key's leader replays a write that was applied, so a conflict also rules out the attempts
                 // that got no response.
                 Err(error)
@@ -191,13 +195,14 @@ impl<'a> Updater<'a> {
         let options = Some(options.into());
         if let Some(value) = value {
             // An update chooses an expiry only through a TTL.
-            let is_kept = !matches!(expiry, None | Some(put_request::Expiry::Ttl(_)));
+            let is_kept = !matches!(expiry, Some(put_request::Expiry::Ttl(_)));
             let request = proto::PutRequest {
                 key,
                 value: Some(value.into()),
                 causality: Some(put_request::Causality::Context(context)),
                 expiry,
                 inherits_expiry: is_kept.then_some(true),
+                prefers_default_ttl: (is_kept && !self.keep_expiry).then_some(true),
                 options,
                 ..proto::PutRequest::default()
             };

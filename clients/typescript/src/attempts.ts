@@ -338,10 +338,12 @@ class GrpcTransport<Result> implements Transport<Endpoint, Result, Failure> {
   async recover(
     failure: Failure,
     { failures: attempts, isUncertain }: AttemptHistory<Endpoint>,
+    _isOverdue: boolean,
+    holdMs: number,
   ): Promise<void> {
     const { isWrite, requestId, isResent, only } = this.#operation;
     if (isOverQuota(failure) && this.#budget.attempts > 1) this.#throttled += 1;
-    const waitMs = backoffMs(attempts, Math.random(), retryAfterMs(failure));
+    const waitMs = backoffMs(attempts, Math.random(), Math.max(retryAfterMs(failure), holdMs));
     const isHopeless = !isRetryable(failure) || only?.health.isUnresponsive === true;
     // Don't back off past the deadline.
     if (this.isLast(attempts) || isHopeless || waitMs >= this.#budget.remainingMs)

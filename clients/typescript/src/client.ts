@@ -46,7 +46,7 @@ import {
 } from './options.ts';
 import { Pipeline, type PipelineOptions } from './pipeline.ts';
 import { checkRegions, type RegionOptions } from './regions.ts';
-import { newRequestId, Requests, requestIdOf } from './requests.ts';
+import { Requests, requestIdOf } from './requests.ts';
 import type { Resolver } from './resolver.ts';
 import {
   type GetResult,
@@ -357,8 +357,8 @@ export class Client {
   /**
    * Reads a key, resolves its siblings, calls `change`, and writes the result with the context of the read. If it loses a race with
    * another writer, it retries until `timeoutMs` elapses. `change` can be called again, but only if its previous result wasn't
-   * applied. Throws ConflictError if the key has siblings and no resolver. The write replaces the key's expiration time unless you
-   * set `keepExpiry`.
+   * applied. Throws ConflictError if the key has siblings and no resolver. The key keeps its expiration time, unless you pass
+   * another one. In a bucket with a default TTL, the update restarts that TTL instead, unless you set `keepExpiry`.
    */
   async update(
     bucket: string,
@@ -540,9 +540,10 @@ export class Client {
     const key = captured(givenKey);
     const options = captured(givenOptions);
     return {
-      update: async (changes) => {
-        const requestId = newRequestId();
-        const build = () => this.#requests.update(bucket, key, changes, options, requestId);
+      update: async (changes, givenId) => {
+        const own = givenId === undefined ? options : { ...options, requestId: givenId };
+        const requestId = requestIdOf({ requestId: givenId });
+        const build = () => this.#requests.update(bucket, key, changes, own, requestId);
         return this.#keyCalls.run('update', bucket, key, requestId, options, build, (response) => response);
       },
       read: async (minContext) => {

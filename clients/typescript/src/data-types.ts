@@ -48,7 +48,8 @@ export interface CounterState {
 
 /** The RPCs that a CRDT object uses to read and update its key. */
 export interface DataTypeCalls {
-  update(changes: readonly Change[]): Promise<Updated>;
+  /** `requestId` is the caller's own ID, if there is one. */
+  update(changes: readonly Change[], requestId?: Uint8Array): Promise<Updated>;
   /** Returns `undefined` if the key is absent. */
   read(minContext?: Context): Promise<StoredCrdt | undefined>;
 }
@@ -69,12 +70,12 @@ class Field {
   }
 
   /** Applies a change and returns the field's new value. */
-  async change(action: Action): Promise<MergedValue> {
-    return await this.valueAfter(await this.update(action));
+  async change(action: Action, requestId?: Uint8Array): Promise<MergedValue> {
+    return await this.valueAfter(await this.update(action, requestId));
   }
 
-  update(action: Action): Promise<Updated> {
-    return this.#calls.update([{ path: [...this.#path], change: action }]);
+  update(action: Action, requestId?: Uint8Array): Promise<Updated> {
+    return this.#calls.update([{ path: [...this.#path], change: action }], requestId);
   }
 
   /** Returns the field's value from an update response. If the response omits the value, reads the key instead. */
@@ -147,6 +148,20 @@ export class Counter {
     };
     result.then(isOver, isOver);
     return valueAfterLatest(sum);
+  }
+
+  /**
+   * Adds to the counter in a call of its own, with your request ID of 16 random bytes. If the outcome is UNKNOWN, call it again with the
+   * same arguments. For 10 minutes, the amount counts at most once.
+   */
+  async addOnce(amount: number | bigint, requestId: Uint8Array): Promise<bigint> {
+    if (!(requestId instanceof Uint8Array))
+      throw new TypeError(`the request ID must be a Uint8Array, but got ${described(requestId)}`);
+    const { count } = await this.#field.change(
+      { $case: 'count', value: String(integerOf(amount)) },
+      requestId,
+    );
+    return BigInt(count ?? 0);
   }
 
   subtract(amount: number | bigint = 1): Promise<bigint> {

@@ -42,10 +42,7 @@ const attemptOf: {
   get: (request) => request,
   put: asSent,
   delete: asSent,
-  update: (request, { attempt }) => ({
-    ...request,
-    options: request.options && { ...request.options, retry: attempt > 1 },
-  }),
+  update: asSent,
   touch: asSent,
   getWriteOutcome: (request) => request,
 };

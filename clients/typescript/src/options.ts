@@ -163,8 +163,8 @@ export function wireWriteOptions(options: WriteOptions, requestId: Uint8Array): 
     handoff: enumValue('options.handoff', WireHandoff, 'HANDOFF_', options.handoff),
     durability: enumValue('options.durability', WireDurability, 'DURABILITY_', options.durability),
     requestId,
-    // A request with a caller-supplied ID may have been sent before.
-    retry: options.requestId === undefined ? undefined : true,
+    // A request with a caller-supplied ID may have been sent before. An explicit false spares the server the search for an earlier attempt.
+    retry: options.requestId !== undefined,
   };
 }
 
@@ -186,6 +186,8 @@ export function wireCausality(options: Causality): PutRequest['causality'] {
 
 /** The key of an option that only updates pass to a put. It sets `PutRequest.inherits_expiry`. */
 export const inheritsExpiry: unique symbol = Symbol('inheritsExpiry');
+/** With `without-default-ttl`, a bucket that has a default TTL restarts it instead. */
+export type InheritsExpiry = 'always' | 'without-default-ttl';
 
 export function wireExpiry(options: Expiry): PutRequest['expiry'] {
   const { ttlMs, expireTime, keepExpiry = false } = options;

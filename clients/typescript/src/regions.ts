@@ -92,7 +92,7 @@ export class Regions {
   }
 
   /**
-   * Returns where to retry a CRDT update that `origin` may have applied. A node in another region could count the update twice, so
+   * Returns where to retry a CRDT update that `origin` may have applied. A node in another region may not see that attempt, so
    * the retry must stay in the region of `origin`. In a cluster without regions, `wanted` is always safe.
    */
   async near(origin: Endpoint, wanted: Endpoint, signal: AbortSignal): Promise<Endpoint> {

@@ -72,6 +72,8 @@ export class Requests {
       causality: wireCausality(options),
       expiry: wireExpiry(options),
       inheritsExpiry: inheritsExpiry in options || undefined,
+      prefersDefaultTtl:
+        (inheritsExpiry in options && options[inheritsExpiry] === 'without-default-ttl') || undefined,
       options: this.#wireWriteOptions(bucket, options, requestId),
     };
   }

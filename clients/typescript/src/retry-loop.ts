@@ -77,9 +77,14 @@ export interface Transport<Endpoint, Result, Failure> {
   mayBeApplied(failure: Failure): boolean;
   /**
    * Resolves when the next attempt may start, or throws the operation's error. `isOverdue` is true if the start deadline may have
-   * caused the failure.
+   * caused the failure. The wait must last at least `holdMs`.
    */
-  recover(failure: Failure, history: AttemptHistory<Endpoint>, isOverdue: boolean): Promise<void> | void;
+  recover(
+    failure: Failure,
+    history: AttemptHistory<Endpoint>,
+    isOverdue: boolean,
+    holdMs: number,
+  ): Promise<void> | void;
 }
 
 /** Makes attempts until one succeeds or the transport gives up. If the caller has made the first attempt, it passes `first`. */
@@ -92,7 +97,7 @@ export async function retried<Endpoint extends Monitored, Result, Failure>(
   const history = new AttemptHistory<Endpoint>();
   if (first !== undefined) {
     history.failed(first.endpoint, transport.mayBeApplied(first.failure));
-    await transport.recover(first.failure, history, false);
+    await transport.recover(first.failure, history, false, 0);
   }
   const clock = transport.monitor?.clock;
   const deadline = clock && keyWrite && new StartDeadline(clock);
@@ -137,9 +142,11 @@ export async function retried<Endpoint extends Monitored, Result, Failure>(
     if (outcome.kind === 'succeeded') return outcome.value;
     const { failure } = outcome;
     const mayBeApplied = transport.mayBeApplied(failure);
-    const isOverdue = deadline?.failed(transport.isLateWrite(failure), mayBeApplied) === true;
+    const isOverdue =
+      keyWrite !== undefined &&
+      deadline?.failed(keyWrite, transport.isLateWrite(failure), mayBeApplied) === true;
     history.failed(endpoint, mayBeApplied);
-    await transport.recover(failure, history, isOverdue);
+    await transport.recover(failure, history, isOverdue, deadline?.holdMs ?? 0);
   }
 }
 

@@ -84,10 +84,7 @@ export class Scan<Row> implements AsyncIterable<Row> {
     this.#rowOf = rowOf;
   }
 
-  /**
-   * A token that resumes the scan on any node, starting where your loop left off. The server doesn't send a token with every key,
-   * so a resumed scan may repeat some keys. If the scan stopped at its `limit`, no key is repeated.
-   */
+  /** A token that resumes the scan on any node, after the last key that your loop has received. */
   get resumeToken(): string {
     return tokenText(this.#request.resumeToken);
   }
@@ -121,14 +118,25 @@ export class Scan<Row> implements AsyncIterable<Row> {
       keyValue.scan(this.#request, call),
     );
     for await (const { rows, resumeToken, progress, done } of messages) {
-      for (const row of rows) yield this.#rowOf(row);
       const { limit } = this.#request;
+      let received = 0;
+      for (const row of rows) {
+        received += 1;
+        if (row.resumeToken !== undefined) this.#advance(row.resumeToken, limit, received);
+        yield this.#rowOf(row);
+      }
+      this.#advance(resumeToken, limit, received);
       this.#isDone = done;
-      this.#isAtLimit = limit > 0 && rows.length >= limit;
-      this.#request = { ...this.#request, resumeToken, limit: limit === 0 ? 0 : limit - rows.length };
       if (progress !== undefined) this.#progress = progress;
       if (this.#isDone || this.#isAtLimit) return;
     }
+  }
+
+  /** Moves past the first `rows` rows of a message. `limit` is the limit that was left before that message. */
+  #advance(resumeToken: Uint8Array, limit: number, rows: number): void {
+    this.#isAtLimit = limit > 0 && rows >= limit;
+    this.#request.resumeToken = resumeToken;
+    this.#request.limit = Math.max(0, limit - rows);
   }
 }
 
@@ -167,6 +175,7 @@ function requestOf(
       resumeToken: tokenBytes(resumeToken),
       limit: limit ?? 0,
       reverse,
+      rowTokens: true,
     };
   });
 }

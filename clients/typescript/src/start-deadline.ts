@@ -53,6 +53,8 @@ export interface KeyWrite {
 
 /** Sets the start deadlines of one write's attempts. */
 export class StartDeadline {
+  /** How long the next attempt must wait. Nodes rely on a CRDT update not being retried before its first deadline has passed. */
+  holdMs = 0;
   readonly #clock: ClusterClock;
   #byMicros: number | undefined;
   #afterMicros: number | undefined;
@@ -78,12 +80,13 @@ export class StartDeadline {
         : Math.floor(Math.max(micros + (nowMs - readMs) * 1000, this.#afterMicros ?? 0) + windowMs * 1000);
     options.startByMicros = this.#byMicros;
     options.startAfterMicros = this.#afterMicros;
-    // Another node can't tell whether an unresponsive one has applied a CRDT update, so it could count twice.
+    // Only the unresponsive node may know whether it has applied a CRDT update, so the update waits for it.
     return this.#byMicros === undefined || changes !== undefined ? Number.POSITIVE_INFINITY : windowMs;
   }
 
   /** Records a failed attempt, and returns true if its deadline may have caused the failure. */
-  failed(isLateWrite: boolean, mayBeApplied: boolean): boolean {
+  failed({ changes }: KeyWrite, isLateWrite: boolean, mayBeApplied: boolean): boolean {
+    this.holdMs = 0;
     const byMicros = this.#byMicros;
     this.#byMicros = undefined;
     if (byMicros === undefined) return false;
@@ -92,9 +95,11 @@ export class StartDeadline {
       this.#clock.refreshMs = 0;
       return true;
     }
-    const hasPassed = performance.now() >= this.#passesMs;
-    if (hasPassed && mayBeApplied) this.#afterMicros = byMicros;
-    return hasPassed;
+    const leftMs = this.#passesMs - performance.now();
+    const isHeld = mayBeApplied && changes !== undefined && this.#afterMicros === undefined;
+    if (isHeld) this.holdMs = Math.max(0, leftMs + CLOCK_LAG_MS_MAX);
+    if (isHeld || (mayBeApplied && leftMs <= 0)) this.#afterMicros = byMicros;
+    return leftMs <= 0;
   }
 }
 

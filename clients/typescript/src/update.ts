@@ -15,6 +15,7 @@ import {
   type DeleteOptions,
   type Expiry,
   type GetOptions,
+  type InheritsExpiry,
   inheritsExpiry,
   type PutOptions,
   type ReadOptions,
@@ -81,7 +82,7 @@ export interface AsyncUpdateOptions extends Omit<UpdateOptions, 'resolver'> {
 
 export interface UpdateSettings extends AsyncUpdateOptions {
   readonly timeoutMs: number;
-  /** Applies `keepExpiry` if the key exists and the options set no other expiration time. */
+  /** Applies `keepExpiry` if the options set no other expiration time. */
   readonly keepsExpiryByDefault?: boolean;
   /** The client's queue, and the key's name in it. */
   readonly queued?: { readonly queue: UpdateQueue; readonly name: string };
@@ -189,7 +190,7 @@ class Update {
       const resolution = await this.#afterWrite(versions, found.context, async () => {
         try {
           // Keep the expiration time, so that the merged value doesn't expire before any of the siblings would have.
-          return await this.#write(merged.value, found.context, keptExpiry(found));
+          return await this.#write(merged.value, found.context, keptExpiry(found, 'always'));
         } catch (error) {
           if (isLostRace(error)) return undefined;
           throw error;
@@ -258,7 +259,7 @@ class Update {
   #expiry(found: GetResult): Expiry {
     const { ttlMs, expireTime, keepExpiry, keepsExpiryByDefault = false } = this.#options;
     if (ttlMs !== undefined || expireTime !== undefined) return { ttlMs, expireTime, keepExpiry };
-    return (keepExpiry ?? (keepsExpiryByDefault && found.state !== 'absent')) ? keptExpiry(found) : {};
+    return keptExpiry(found, keepExpiry || keepsExpiryByDefault ? 'always' : 'without-default-ttl');
   }
 
   #write(value: Value | undefined, context: Context, expiry: Expiry): Promise<WriteResult> {
@@ -285,17 +286,21 @@ class Update {
 }
 
 /**
- * Asks the server to keep the key's current expiration time. The time that was read applies if the value is gone by then.
- * A linearizable key needs no such fallback, because its write fails if the value is gone.
+ * Asks the server to keep the key's current expiration time. The time that was read applies if the value is gone by then, and a new
+ * key gets the bucket's default. A linearizable key needs no such fallback, because its write fails if the value is gone.
  */
-function keptExpiry(found: GetResult): Expiry & { readonly [inheritsExpiry]: true } {
+function keptExpiry(
+  found: GetResult,
+  when: InheritsExpiry,
+): Expiry & { readonly [inheritsExpiry]: InheritsExpiry } {
   const times = versionsOf(found)
     .filter(({ kind }) => kind === 'value')
     .map(({ expireTime }) => expireTime?.getTime() ?? Number.POSITIVE_INFINITY);
+  if (times.length === 0) return { [inheritsExpiry]: when };
   const latest = Math.max(...times);
   return found.revision === undefined && Number.isFinite(latest)
-    ? { [inheritsExpiry]: true, expireTime: new Date(latest) }
-    : { [inheritsExpiry]: true, keepExpiry: true };
+    ? { [inheritsExpiry]: when, expireTime: new Date(latest) }
+    : { [inheritsExpiry]: when, keepExpiry: true };
 }
 
 function isTimeout(error: unknown): boolean {

@@ -12,6 +12,8 @@ export async function merge(client: Client, request: Json, signal: AbortSignal):
     case 'counter': {
       const counter =
         exact === true ? exactCounter(client, bucket, key) : client.counter(bucket, key, options);
+      if (request['requestId'] !== undefined)
+        return { value: String(await counter.addOnce(BigInt(number), bytes(request['requestId']))) };
       if (request['withExpiry'] === true) {
         const { value: count, expireTime } = await counter.read();
         return { value: String(count), expireTimeMs: expireTime && String(expireTime.getTime()) };

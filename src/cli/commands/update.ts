@@ -83,7 +83,7 @@ async function update(run: CommandRun<UpdateFlags>, keyText: string): Promise<vo
     context: parseContext(flags.context, '--context') ?? new Uint8Array(),
     ttl: flags.ttl === undefined ? undefined : ttlOf(flags.ttl),
   });
-  // Don't retry an update in another region if its outcome is unknown, because it could be applied twice.
+  // Don't retry an update in another region if its outcome is unknown, because that region may not see the earlier attempt.
   const { value, dot, context, report } = await run.client.mutate(
     KeyValueServiceDefinition,
     'update',

@@ -39,9 +39,9 @@ test('reads and writes skip an unreachable endpoint', async () => {
   expect(node.asked.puts).toMatchObject([{ options: { retry: false } }]);
 });
 
-test('an update is flagged as a retry on every later attempt', async () => {
+test("an update isn't flagged as a retry after an attempt that was never sent", async () => {
   await run(['update', 'k', '--count', '1', '-e', '127.0.0.1:1', '-e', node.endpoint]);
-  expect(node.asked.updates).toMatchObject([{ options: { retry: true } }]);
+  expect(node.asked.updates).toMatchObject([{ options: { retry: false } }]);
 });
 
 test.for([

@@ -168,13 +168,8 @@ export class ClusterClient {
       keyWriteMethods.includes(method) && options !== undefined && options.requestId.length > 0;
     // The attempts change the options, so they get a copy.
     const keyWrite = isKeyWrite ? { ...request, options: { ...options } } : undefined;
-    const send = (node: Node, { attempt, isUncertain }: Progress): Promise<ResponseOf<Methods[Name]>> => {
-      // The API asks for the flag on every later attempt of an update.
-      if (
-        keyWrite !== undefined &&
-        (isUncertain || ((method === 'update' || method === 'rewind') && attempt > 1))
-      )
-        keyWrite.options.retry = true;
+    const send = (node: Node, { isUncertain }: Progress): Promise<ResponseOf<Methods[Name]>> => {
+      if (keyWrite !== undefined && isUncertain) keyWrite.options.retry = true;
       return node.call(service, method, keyWrite ?? request);
     };
     const rules = { isWrite: true, keyWrite, isIdempotent: method === 'transact' };
@@ -401,7 +396,7 @@ export class ClusterClient {
         },
         isLateWrite: ({ reason }) => reason === 'LATE_WRITE',
         mayBeApplied: ({ outcome }) => outcome === 'unknown',
-        recover: (failure, { isUncertain, last }, isOverdue) => {
+        recover: async (failure, { isUncertain, last }, isOverdue, holdMs) => {
           reported = moreUseful(reported, isUncertain ? failure.afterUnknown() : failure);
           if (isOverdue && deadlineReasons.includes(failure.reason)) {
             // The node is responsive, so it gets another attempt, without a start deadline.
@@ -410,9 +405,10 @@ export class ClusterClient {
             return;
           }
           if (failure.quotaWaitMs !== undefined) postponed.set(last as Endpoint, failure.quotaWaitMs);
-          if (failure.wasLostInForwarding) return;
           // NODE_OVERLOADED covers both an overloaded node and one that can't load the identity provider's keys.
-          if (!failure.isEndpointSpecific && failure.reason !== 'NODE_OVERLOADED') throw reported;
+          const mayMove = failure.isEndpointSpecific || failure.reason === 'NODE_OVERLOADED';
+          if (!mayMove && !failure.wasLostInForwarding) throw reported;
+          if (holdMs > 0) await sleep(holdMs);
         },
       },
     );

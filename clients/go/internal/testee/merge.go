@@ -38,6 +38,9 @@ func merge(client *kindred.Client, r *request) (work, error) {
 			counter = known.(*kindred.Counter)
 		}
 		return func(ctx context.Context) (any, error) {
+			if r.RequestID != nil {
+				return rendered(numberOf)(counter.AddOnce(ctx, int64(*r.Number), kindred.RequestID(r.RequestID)))
+			}
 			if r.Number != nil {
 				return rendered(numberOf)(counter.Add(ctx, int64(*r.Number)))
 			}

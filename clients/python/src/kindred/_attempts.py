@@ -30,12 +30,19 @@ class Attempts:
         self._error: tuple[Failure, str] | None = None
 
     def failed(
-        self, failure: Failure, endpoint: str, now: float, jitter: float, *, retry: bool | None = None
+        self,
+        failure: Failure,
+        endpoint: str,
+        now: float,
+        jitter: float,
+        *,
+        retry: bool | None = None,
+        hold: float = 0.0,
     ) -> float | None:
         """Records a failed attempt. Returns the delay before the next one in seconds, or None to give up.
 
         `jitter` is uniform between 0 and 1. Full jitter prevents clients that failed together from
-        retrying together. `retry` overrides `failure.transient`.
+        retrying together. `retry` overrides `failure.transient`. The delay is at least `hold`.
         """
         if failure.closed:
             # Closing the client doesn't change the outcome of earlier attempts.
@@ -50,7 +57,7 @@ class Attempts:
         if not (failure.transient if retry is None else retry) or self.made >= self._limit:
             return None
         backoff = min(DELAY_MAX_S, FIRST_DELAY_S * 2 ** min(self.made - 1, 10))
-        delay = max(failure.retry_after, jitter * backoff)
+        delay = max(failure.retry_after, hold, jitter * backoff)
         return delay if now + delay + _ATTEMPT_MIN_S < self.deadline else None
 
     @property

@@ -297,7 +297,7 @@ def _mutation_message(
             message = kv_pb2.Mutation(delete=requests.delete(bucket, key, context, blind, write))
     if own_id is None and shared.request_id is None:
         # The ID was just generated, so this write can't be a retry.
-        _options_of(message).ClearField("retry")
+        _options_of(message).retry = False
     return message
 
 

@@ -95,6 +95,12 @@ class Field:
         changed = yield from self._changed(kv_pb2.Change(path=self._path, count=amount))
         return changed.count
 
+    def add_once(self, amount: int, request_id: bytes) -> Steps[int]:
+        check("request_id", request_id)
+        changes = [kv_pb2.Change(path=self._path, count=int64(amount))]
+        steps = self._operations.change(self._bucket, self._key, changes, self._ttl, self._write, request_id)
+        return (yield from self._value_from((yield from steps))).count
+
     def _add_total(self, amount: int) -> Steps[types_pb2.MergedValue]:
         """Sends this writer's running total, which makes retries idempotent. Calls must not overlap."""
         if self._row is not None and self._given_up and _fits(self._row.total - self._given_up):

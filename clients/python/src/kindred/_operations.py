@@ -114,11 +114,14 @@ class Operations:
         expire_time: datetime | None = None,
         keep_expiry: bool = False,
         inherits_expiry: bool = False,
+        prefers_default_ttl: bool = False,
         write: WriteOptions | None = None,
     ) -> Steps[PutResult]:
         request = self.requests.put(bucket, key, value, context, blind, ttl, expire_time, keep_expiry, write)
         if inherits_expiry:
             request.inherits_expiry = True
+        if prefers_default_ttl:
+            request.prefers_default_ttl = True
         response: kv_pb2.PutResponse = yield from self._write(
             "Put", request, bucket, request.key.key, inherited=write is None
         )
@@ -221,11 +224,12 @@ class Operations:
         changes: Sequence[kv_pb2.Change],
         ttl: timedelta | float | None,
         write: WriteOptions | None,
+        request_id: bytes | None = None,
     ) -> Steps[kv_pb2.UpdateResponse]:
         """Applies changes to a CRDT."""
-        request = self.requests.update(bucket, key, changes, ttl, write)
-        response: kv_pb2.UpdateResponse = yield from self._unary(
-            "Update", request, bucket, request.key.key, request.options.request_id, inherited=write is None
+        request = self.requests.update(bucket, key, changes, ttl, write, request_id)
+        response: kv_pb2.UpdateResponse = yield from self._write(
+            "Update", request, bucket, request.key.key, inherited=write is None
         )
         if self.placements is not None:
             self.placements.saw(bucket, response.report.topology_epoch)
@@ -410,8 +414,7 @@ class Operations:
                     if has_leader and listed.wrote_linearizable(name, now):
                         yield Background(self._fetch_listed(listed, name))
                 return reply
-            if start:
-                start.failed(reply, self.clock())
+            hold = start.failed(reply, self.clock()) if start else 0.0
             if inherited and self.linearizable.corrects(bucket, request.options, reply):
                 inherited, now = False, self.clock()
                 continue
@@ -423,12 +426,13 @@ class Operations:
                 attempts = Attempts(
                     settings.attempts, deadline, write=bool(request_id), request_id=request_id
                 )
-            delay = attempts.failed(reply, self.endpoints.addresses[endpoint], self.clock(), self.jitter())
+            address = self.endpoints.addresses[endpoint]
+            delay = attempts.failed(reply, address, self.clock(), self.jitter(), hold=hold)
             if delay is None:
                 raise attempts.error()
             tried.append(endpoint)
             batchable = False
-            if method in ("Update", "Transact") or attempts.outcome is Outcome.UNKNOWN:
+            if method == "Transact" or attempts.outcome is Outcome.UNKNOWN:
                 # This flag makes the next node check for an earlier attempt before it writes.
                 request.options.retry = True
             if origin is None and method == "Update" and attempts.outcome is Outcome.UNKNOWN:

@@ -143,7 +143,7 @@ class Regions:
     def near(self, origin: int, wanted: int, timeout: float) -> Steps[int]:
         """Returns where to retry a CRDT update that `origin` may have applied.
 
-        Another region could count it twice, so the result is `wanted` only if that endpoint is known to be in
+        Another region may not see that attempt, so the result is `wanted` only if it is known to be in
         the same region, or if the cluster has no regions.
         """
         endpoints = self._endpoints

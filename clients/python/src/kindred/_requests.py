@@ -99,10 +99,10 @@ class Requests:
         changes: Iterable[kv_pb2.Change],
         ttl: timedelta | float | None,
         write: WriteOptions | None,
+        given_id: bytes | None = None,
     ) -> kv_pb2.UpdateRequest:
-        # Always use a new request ID, because the server would treat a reused ID as a retry and drop the
-        # change.
-        options = replace(self.write_options(write), request_id=None)
+        # Ignore the ID in `write`, which all changes share. The server would treat them as retries.
+        options = replace(self.write_options(write), request_id=given_id)
         return kv_pb2.UpdateRequest(
             key=_wire.key_message(bucket, _wire.key_bytes(key)),
             changes=changes,

@@ -73,14 +73,19 @@ class StartDeadline:
         options = request.options
         start = max(micros + int((now - read_at) * 1e6), options.start_after_micros)
         options.start_by_micros = start + int(window * 1e6)
-        # Another node can't tell whether an unresponsive one applied a CRDT update, so it could count twice.
+        # Only the unresponsive node may know whether it has applied a CRDT update, so the update waits.
         return math.inf if is_update else window
 
-    def failed(self, failure: Failure, now: float) -> None:
-        options = self._request.options
+    def failed(self, failure: Failure, now: float) -> float:
+        """Records a failed attempt, and returns how long the next one must wait."""
+        options, hold = self._request.options, 0.0
+        # Nodes rely on a CRDT update not being retried before its first deadline has passed.
+        is_held = self._method == "Update" and not options.start_after_micros
         # LATE_WRITE arrives as an unspecified reason. Mistaking another reason for it is safe.
         if failure.detail and failure.reason is Reason.UNSPECIFIED and not failure.maybe_applied:
             self._was_late, self._clock.refresh_at = True, 0.0
-        elif options.start_by_micros and failure.maybe_applied and now >= self._passes_at:
+        elif options.start_by_micros and failure.maybe_applied and (is_held or now >= self._passes_at):
             options.start_after_micros = options.start_by_micros
+            hold = self._passes_at + _CLOCK_LAG_MAX_S - now if is_held else 0.0
         options.ClearField("start_by_micros")
+        return hold

@@ -54,7 +54,7 @@ class ResumedStream(ABC, Generic[R]):
     def resume_token(self) -> str:
         """A token for resuming after the items that you have consumed. It works on any node.
 
-        The last few items may be delivered again, because the server sends one token per message.
+        A scan repeats no key. A watch may deliver its last few changes again.
         """
         return base64.urlsafe_b64encode(self._request.resume_token).decode().rstrip("=")
 

@@ -269,7 +269,6 @@ class TypedOperations(Generic[V]):
             resolver=self._version_resolver(key, writes=True),
             ttl=ttl,
             keep_expiry=ttl is None,
-            new_key_expires=True,
         )
         # If another client has already deleted the key again, return what this update wrote.
         return wanted[-1] if result.value is None else self._decode(key, result.value)

@@ -69,13 +69,9 @@ def update(
     keep_expiry: bool = False,
     read: ReadOptions | None = None,
     write: WriteOptions | None = None,
-    new_key_expires: bool = False,
     min_context: Context | None = None,
 ) -> Steps[UpdateResult]:
-    """Updates a key. Calls `change` again only if the previous write definitely wasn't applied.
-
-    With `new_key_expires`, `keep_expiry` doesn't apply to an absent key, which gets the bucket's TTL.
-    """
+    """Updates a key. Calls `change` again only if the previous write definitely wasn't applied."""
     check_function("change", change)
     if resolver is not None:
         check_function("resolver", resolver)
@@ -106,7 +102,6 @@ def update(
             if wanted is KEEP:
                 return UpdateResult(current, seen.context, 0)
             value = None if wanted is DELETE else _wire.value_of(wanted)
-            keeps = keep_expiry and not (new_key_expires and current is None)
             try:
                 stored = yield from _store(
                     operations,
@@ -116,7 +111,7 @@ def update(
                     seen,
                     ttl=ttl,
                     expire_time=expire_time,
-                    keep_expiry=keeps,
+                    keep_expiry=keep_expiry,
                     write=write,
                 )
             except KindredError as error:
@@ -270,8 +265,11 @@ def _store(
     context = seen.context
     if value is None:
         return (yield from operations.delete(bucket, key, context=context, write=write))
-    if keep_expiry:
+    inherits = ttl is None and expire_time is None
+    if inherits:
         expire_time = _expire_time(seen)
+    # Without a fallback, a new key gets the bucket's default TTL.
+    has_value = any(not version.deleted for version in versions_of(seen))
     steps = operations.put(
         bucket,
         key,
@@ -279,8 +277,9 @@ def _store(
         context=context,
         ttl=ttl,
         expire_time=expire_time,
-        keep_expiry=keep_expiry and expire_time is None,
-        inherits_expiry=keep_expiry,
+        keep_expiry=inherits and has_value and expire_time is None,
+        inherits_expiry=inherits,
+        prefers_default_ttl=inherits and not keep_expiry,
         write=write,
     )
     return (yield from steps)

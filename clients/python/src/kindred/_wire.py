@@ -144,10 +144,8 @@ def read_options(options: ReadOptions) -> types_pb2.ReadOptions:
 def write_options(options: WriteOptions, request_id: bytes) -> types_pb2.WriteOptions:
     if len(request_id) != REQUEST_ID_BYTES:
         raise InvalidRequestError(f"request_id must be {REQUEST_ID_BYTES} bytes, got {len(request_id)}")
-    message = types_pb2.WriteOptions(request_id=request_id)
-    if options.request_id is not None:
-        # The caller may have sent this request ID before.
-        message.retry = True
+    # The caller may have sent its own ID before. An explicit False spares the server the search for it.
+    message = types_pb2.WriteOptions(request_id=request_id, retry=options.request_id is not None)
     if options.consistency is not None:
         _set_strength(message, options.consistency)
     if options.handoff is not None:

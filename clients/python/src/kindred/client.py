@@ -231,10 +231,10 @@ class Client(BaseClient):
         Any number of clients can update a key concurrently. Each client retries until its `timeout`
         elapses. The timeout also limits each read and each write.
 
-        The expiration options work as in `put`, so pass `keep_expiry` to preserve the key's TTL.
-        If the update merges siblings after its write, the merged
-        value keeps the latest expiration time among those siblings. The `read` options must not omit
-        versions or data.
+        The key keeps its expiration time, unless you pass another one. In a bucket with a default TTL, the
+        update restarts that TTL instead, unless you pass `keep_expiry`. If the update merges siblings after
+        its write, the merged value keeps the latest expiration time among those siblings. The `read` options
+        must not omit versions or data.
         """
         return self._connections.run(
             _update.update(

@@ -53,6 +53,14 @@ class Counter(_DataType):
             self._send(total, before)
         return total.value_after(position, total.future.result())
 
+    def add_once(self, amount: int, request_id: bytes) -> int:
+        """Adds to the counter in a call of its own, with your request ID of 16 random bytes.
+
+        If the outcome is unknown, call it again with the same arguments. For 10 minutes, the amount counts
+        at most once.
+        """
+        return self._connections.run(self._field.add_once(amount, request_id), self._cancellation)
+
     def subtract(self, amount: int = 1) -> int:
         """Subtracts from the counter and returns the new value."""
         return self.add(-amount)

@@ -56,6 +56,7 @@ def scan_request(
         resume_token=token_bytes(options.get("resume_token")),
         limit=limit or 0,
         reverse=options.get("reverse", False),
+        row_tokens=True,
     )
     return PreparedScan(request, options.get("read") is None)
 
@@ -66,8 +67,8 @@ class BaseScan(ResumedStream[R]):
     You can pass the keys to `get`, `delete` and other methods with the bucket or group that you scanned.
     The scan fetches more keys only as you consume them.
 
-    If you iterate over the scan again, it continues from `resume_token`. If a scan reached its `limit`,
-    resuming it repeats no keys.
+    If you iterate over the scan again, it continues from `resume_token`, which points after the last key
+    that you have received.
     """
 
     _method = "Scan"
@@ -77,14 +78,26 @@ class BaseScan(ResumedStream[R]):
     def __init__(self, operations: Operations, request: PreparedScan) -> None:
         super().__init__(operations, request.request)
         self._inherited = request.inherited
+        self._limit = request.request.limit
+        """The limit that was left before the current message."""
         self.done = False
         """True if the scan has found all keys."""
         self.progress = ScanProgress(0.0, 0, 0)
 
     def _items_of(self, message: kv_pb2.ScanResponse) -> Iterable[Any]:
-        if self._request.content == STATES:
-            return ((_wire.key_name(row.key), _wire.key_state(row.result)) for row in message.rows)
-        return (_wire.key_name(row.key) for row in message.rows)
+        self._limit = self._request.limit
+        has_states = self._request.content == STATES
+        for received, row in enumerate(message.rows, 1):
+            if token := row.resume_token:
+                self._request.resume_token = token
+                if self._limit:
+                    self._count_rows(received)
+            key = _wire.key_name(row.key)
+            yield (key, _wire.key_state(row.result)) if has_states else key
+
+    def _count_rows(self, received: int) -> None:
+        self._request.limit = max(0, self._limit - received)
+        self._over = 0 < self._limit <= received
 
     def _ended(self, failure: Failure | None) -> float:
         request, linearizable = self._request, self._operations.linearizable
@@ -99,11 +112,11 @@ class BaseScan(ResumedStream[R]):
 
     def _used(self, message: kv_pb2.ScanResponse) -> None:
         super()._used(message)
-        limit, progress = self._request.limit, message.progress
-        self._request.limit = max(0, limit - len(message.rows))
+        self._count_rows(len(message.rows))
+        progress = message.progress
         self.progress = ScanProgress(progress.fraction, progress.rows, progress.bytes)
         self.done = message.done
-        self._over = message.done or 0 < limit <= len(message.rows)
+        self._over |= message.done
 
 
 class Scan(BaseScan[R], Iterable[R]):

@@ -132,7 +132,7 @@ async fn counter_combines_additions_made_during_a_call() {
         [3, 2, sum]
     );
     // The addition that was dropped before it was sent doesn't count.
-    assert_eq!(amounts(&node), [(1, false), (1, true), (sum - 1, false)]);
+    assert_eq!(amounts(&node), [(1, false), (1, false), (sum - 1, false)]);
     let received = node.received();
     assert_eq!(request_id(&received[0]), request_id(&received[1]));
     assert_ne!(request_id(&received[0]), request_id(&received[2]));

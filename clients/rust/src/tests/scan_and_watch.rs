@@ -25,6 +25,7 @@ fn draining<M>() -> Result<M, Status> {
 #[allow(clippy::unnecessary_wraps, reason = "scripts mix pages with errors")]
 fn page(keys: &str, token: &'static str, done: bool) -> Result<ScanResponse, Status> {
     let rows = keys.chars().map(|letter| proto::ScanRow {
+        resume_token: None,
         key: Some(proto::Key {
             key: letter.to_string().into(),
             ..proto::Key::default()

@@ -41,9 +41,10 @@ pub(crate) async fn merge(client: &Client, request: &Json) -> Result {
                 let expire_ms = since.map(|since| since.as_millis().to_string());
                 return Ok(json!({ "value": read.value.to_string(), "expireTimeMs": expire_ms }));
             }
-            let value = match number {
-                Some(number) => counter.add(number).await?,
-                None => counter.value().await?,
+            let value = match (number, json::request_id(request)?) {
+                (Some(number), Some(id)) => counter.add_once(number, id).await?,
+                (Some(number), None) => counter.add(number).await?,
+                (None, _) => counter.value().await?,
             };
             Some(value.to_string().into())
         }

@@ -68,6 +68,18 @@ public final class AsyncCounter {
   }
 
   /**
+   * Adds to the counter in a request of its own. If the outcome is unknown, call this method again
+   * with the same arguments. For 10 minutes, the amount counts at most once.
+   *
+   * @param amount the amount to add, which may be negative
+   * @param id your request ID for this addition
+   * @return the new value, clamped to the range of a long
+   */
+  public CompletableFuture<Long> addOnce(long amount, RequestId id) {
+    return field.addOnce(amount, id);
+  }
+
+  /**
    * Subtracts from the counter.
    *
    * @param amount the amount to subtract, which may be negative

@@ -114,7 +114,17 @@ public final class AsyncDataTypes {
 
   /** Applies a change and returns the field's new value. */
   <T> CompletableFuture<T> change(Change.Builder change, Function<MergedValue, T> extract) {
-    CompletableFuture<UpdateResponse> updated = update(change);
+    return resultOf(update(change), extract);
+  }
+
+  /** Adds to a counter with the caller's request ID. */
+  CompletableFuture<Long> addOnce(long amount, RequestId id) {
+    WriteOptions identified = write.toBuilder().requestId(id).build();
+    return resultOf(update(Change.newBuilder().setCount(amount), identified), COUNT);
+  }
+
+  private <T> CompletableFuture<T> resultOf(
+      CompletableFuture<UpdateResponse> updated, Function<MergedValue, T> extract) {
     CompletableFuture<T> result = new CompletableFuture<>();
     updated.whenComplete(
         (response, error) -> {
@@ -129,7 +139,10 @@ public final class AsyncDataTypes {
   }
 
   CompletableFuture<UpdateResponse> update(Change.Builder change) {
-    WriteOptions identified = write.identified();
+    return update(change, write.identified());
+  }
+
+  private CompletableFuture<UpdateResponse> update(Change.Builder change, WriteOptions identified) {
     UpdateRequest request =
         Requests.update(key, change.addAllPath(options.path()), options.ttl(), identified);
     return engine.write(

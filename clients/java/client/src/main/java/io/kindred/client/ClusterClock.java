@@ -12,7 +12,7 @@ final class ClusterClock {
   private static final long REFRESH = 10_000_000_000L;
 
   /** Limits the allowance for a probe's round trip, which can include connecting. */
-  private static final long LAG_MAX = 100_000_000;
+  static final long LAG_MAX = 100_000_000;
 
   /**
    * The result of a probe.

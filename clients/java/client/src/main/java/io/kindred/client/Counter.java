@@ -26,6 +26,19 @@ public final class Counter {
   }
 
   /**
+   * Adds to the counter in a request of its own. If the outcome is unknown, call this method again
+   * with the same arguments. For 10 minutes, the amount counts at most once.
+   *
+   * @param amount the amount to add, which may be negative
+   * @param id your request ID for this addition
+   * @return the new value, clamped to the range of a long
+   * @throws KindredException if the operation fails
+   */
+  public long addOnce(long amount, RequestId id) {
+    return Blocking.call(() -> async.addOnce(amount, id));
+  }
+
+  /**
    * Subtracts from the counter.
    *
    * @param amount the amount to subtract, which may be negative

@@ -37,7 +37,7 @@ public sealed interface Expiry {
    */
   record Keep() implements Expiry {}
 
-  /** Removes the expiration. Valid only for touches. */
+  /** Removes the expiration. Valid only for touches and updates. */
   record Never() implements Expiry {}
 
   /**

@@ -2,6 +2,7 @@ package io.kindred.client;
 
 import io.kindred.v1.GetWriteOutcomeRequest;
 import io.kindred.v1.KeyValueServiceGrpc;
+import io.kindred.v1.PutRequest;
 import io.kindred.v1.TransactGetRequest;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -121,17 +122,16 @@ public final class KindredAsyncClient implements AutoCloseable {
    * @return the write's dot and the context for the next write
    */
   public CompletableFuture<WriteResult> put(Key key, Value value, PutOptions options) {
-    return put(key, value, options, false);
+    return put(key, value, options, null);
   }
 
-  /** With {@code inheritsExpiry}, the expiry in the options applies only if the key is absent. */
-  CompletableFuture<WriteResult> put(
-      Key key, Value value, PutOptions options, boolean inheritsExpiry) {
+  /** Unless {@code extra} is null, its fields are added to the request. */
+  CompletableFuture<WriteResult> put(Key key, Value value, PutOptions options, PutRequest extra) {
     WriteOptions write = options.write().orElse(defaultWrite).identified();
     var request = Requests.put(key, value, options, write);
     return engine.write(
         KeyValueServiceGrpc.getPutMethod(),
-        inheritsExpiry ? request.toBuilder().setInheritsExpiry(true).build() : request,
+        extra == null ? request : request.toBuilder().mergeFrom(extra).build(),
         Requests::asRetry,
         key,
         engine.newWrite(key, write),

@@ -138,7 +138,7 @@ final class Regions {
 
   /**
    * Returns where to retry a CRDT update that {@code origin} may have applied. Another region could
-   * count it twice, so the result is {@code wanted} only if that endpoint is known to be in the
+   * miss that attempt, so the result is {@code wanted} only if that endpoint is known to be in the
    * same region, or if the cluster has no regions.
    */
   CompletableFuture<Endpoint> near(Endpoint origin, Endpoint wanted, Duration timeout) {

@@ -162,9 +162,10 @@ final class Requests {
     options.handoff().ifPresent(mode -> message.setHandoff(handoff(mode)));
     options.durability().ifPresent(mode -> message.setDurability(durability(mode)));
     options.requestId().ifPresent(id -> message.setRequestId(id.toByteString()));
-    if (options.requestId().isPresent() && !options.isGenerated()) {
-      // The caller chose the ID, so the write may have been sent before.
-      message.setRetry(true);
+    if (options.requestId().isPresent()) {
+      // If the caller chose the ID, the write may have been sent before. An explicit false spares
+      // the server the search for an earlier attempt.
+      message.setRetry(!options.isGenerated());
     }
     return message.build();
   }

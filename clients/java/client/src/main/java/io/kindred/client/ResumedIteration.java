@@ -16,10 +16,13 @@ abstract class ResumedIteration<R, T> implements Iterable<T>, AutoCloseable {
 
   private volatile Optional<ResumedStream<R>> stream = Optional.empty();
 
-  /** Opens a stream that resumes after the last message that was passed to {@link #used}. */
+  /** Opens a stream that resumes after what was passed to {@link #used} or {@link #received}. */
   abstract ResumedStream<R> open();
 
   abstract List<T> itemsOf(R message);
+
+  /** Called when the caller receives the item at this position of the message. */
+  void received(R message, int position) {}
 
   /** Called after the caller has consumed every item in the message. */
   abstract void used(R message);
@@ -50,6 +53,7 @@ abstract class ResumedIteration<R, T> implements Iterable<T>, AutoCloseable {
     private final ResumedStream<R> messages;
     private Optional<R> message = Optional.empty();
     private Iterator<T> items = Collections.emptyIterator();
+    private int position;
 
     Items(ResumedStream<R> messages) {
       this.messages = messages;
@@ -58,8 +62,7 @@ abstract class ResumedIteration<R, T> implements Iterable<T>, AutoCloseable {
     @Override
     public boolean hasNext() {
       while (!items.hasNext()) {
-        // Mark a message as consumed only after the caller has taken all its items. If the caller
-        // stops partway through a message, the next iterator receives that message again.
+        // Mark a message as consumed only after the caller has taken all its items.
         message.ifPresent(ResumedIteration.this::used);
         // Clear the message before anything can throw, so that it isn't consumed twice.
         message = Optional.empty();
@@ -71,6 +74,7 @@ abstract class ResumedIteration<R, T> implements Iterable<T>, AutoCloseable {
           return false;
         }
         items = itemsOf(message.get()).iterator();
+        position = 0;
       }
       return true;
     }
@@ -80,6 +84,7 @@ abstract class ResumedIteration<R, T> implements Iterable<T>, AutoCloseable {
       if (!hasNext()) {
         throw new NoSuchElementException();
       }
+      received(message.orElseThrow(), position++);
       return items.next();
     }
   }

@@ -1,5 +1,6 @@
 package io.kindred.client;
 
+import com.google.protobuf.ByteString;
 import io.grpc.CallOptions;
 import io.grpc.stub.ClientCalls;
 import io.kindred.v1.KeyValueServiceGrpc;
@@ -38,6 +39,9 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
   private boolean done;
   private boolean atLimit;
 
+  /** The limit that was left before the current message. */
+  private long limit;
+
   /** True if the request has the client's default levels. See {@link DefaultLevels}. */
   private boolean inherited;
 
@@ -59,6 +63,7 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
             .setRange(range.toMessage())
             .setContent(ScanRequest.Content.CONTENT_KEYS)
             .setOptions(Requests.read(read.build()))
+            .setRowTokens(true)
             .build();
     return new Scan<>(engine, request, defaults.isInherited(), row -> Responses.key(row.getKey()));
   }
@@ -137,9 +142,8 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
   }
 
   /**
-   * Returns a token for resuming the scan on any node. The resumed scan starts after the keys that
-   * you have consumed. It may repeat a few of those keys, because the server sends only one token
-   * per batch. If this scan stopped at its limit, the resumed scan repeats no keys.
+   * Returns a token for resuming the scan on any node. The resumed scan starts after the last key
+   * that you have received.
    *
    * @return a token for {@link #from}
    */
@@ -159,7 +163,7 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
   /**
    * Returns the scan's progress.
    *
-   * @return the progress up to {@link #resumeToken()}
+   * @return the progress, which is updated after each batch of keys
    */
   public ScanProgress progress() {
     return progress;
@@ -187,20 +191,27 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
 
   @Override
   List<T> itemsOf(ScanResponse message) {
+    limit = request.getLimit();
     return message.getRowsList().stream().map(item).toList();
   }
 
   @Override
-  void used(ScanResponse message) {
-    long limit = request.getLimit();
-    long rows = message.getRowsCount();
-    done = message.getDone();
+  void received(ScanResponse message, int position) {
+    ScanRow row = message.getRows(position);
+    if (row.hasResumeToken()) {
+      advance(row.getResumeToken(), position + 1);
+    }
+  }
+
+  private void advance(ByteString token, long rows) {
     atLimit = limit > 0 && rows >= limit;
-    request =
-        request.toBuilder()
-            .setResumeToken(message.getResumeToken())
-            .setLimit(Math.max(0, limit - rows))
-            .build();
+    request = request.toBuilder().setResumeToken(token).setLimit(Math.max(0, limit - rows)).build();
+  }
+
+  @Override
+  void used(ScanResponse message) {
+    advance(message.getResumeToken(), message.getRowsCount());
+    done = message.getDone();
     io.kindred.v1.ScanProgress now = message.getProgress();
     progress = new ScanProgress(now.getFraction(), now.getRows(), now.getBytes());
   }

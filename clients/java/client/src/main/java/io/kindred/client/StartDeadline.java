@@ -5,6 +5,7 @@ import io.kindred.v1.PutRequest;
 import io.kindred.v1.TouchRequest;
 import io.kindred.v1.TransactRequest;
 import io.kindred.v1.UpdateRequest;
+import java.time.Duration;
 
 /**
  * Sets the start deadlines of one write's attempts. A node doesn't start a write after its
@@ -56,7 +57,7 @@ final class StartDeadline {
     passesNanos = preparedNanos + window;
     window += reading.lag();
     byMicros = Math.max(reading.micros() + age / 1000, afterMicros) + window / 1000;
-    // Another node can't tell whether an unresponsive one has applied a CRDT update.
+    // Only the unresponsive node may know whether it has applied a CRDT update.
     return movable ? window : Monitor.NEVER;
   }
 
@@ -86,7 +87,12 @@ final class StartDeadline {
     }
   }
 
-  void failed(AttemptFailure failure) {
+  /** Records a failed attempt, and returns how long the next one must wait. */
+  Duration failed(Object request, AttemptFailure failure) {
+    long leftNanos = passesNanos - System.nanoTime();
+    // Nodes rely on a CRDT update not being retried before its first deadline has passed.
+    boolean held = request instanceof UpdateRequest && afterMicros == 0;
+    Duration hold = Duration.ZERO;
     // LATE_WRITE arrives as an unspecified reason. Mistaking another reason for it is safe.
     if (failure.detail().map(ErrorDetail::reason).orElse(null) == ErrorReason.UNSPECIFIED
         && failure.writeOutcome() == WriteOutcome.NOT_APPLIED) {
@@ -94,10 +100,12 @@ final class StartDeadline {
       clock.refreshSoon();
     } else if (byMicros != 0
         && failure.writeOutcome() == WriteOutcome.UNKNOWN
-        && System.nanoTime() - passesNanos >= 0) {
+        && (held || leftNanos <= 0)) {
       afterMicros = byMicros;
+      hold = held ? Duration.ofNanos(leftNanos + ClusterClock.LAG_MAX) : hold;
     }
     byMicros = 0;
+    return hold;
   }
 
   private io.kindred.v1.WriteOptions.Builder options(io.kindred.v1.WriteOptions given) {

@@ -399,7 +399,7 @@ public final class TypedBucket<T> {
     return Blocking.callWithCallbacks(
         () ->
             new UpdateOperation(async, async.engine(), key, step, options, merge, Optional.empty())
-                .startWithDefaultTtl());
+                .start());
   }
 
   /**

@@ -167,9 +167,12 @@ final class UnaryOperation<Q, R, T> {
       return;
     }
     AttemptFailure failure = AttemptFailure.ofCall(status, trailers, sent, endpoint.address());
-    deadline.failed(failure);
+    Duration hold = deadline.failed(request, failure);
     // Another operation may have ended the stream, so retry as if the connection had broken.
     Optional<Duration> wait = attempts.failed(streamEnded ? failure.asUnavailable() : failure);
+    if (wait.isPresent() && wait.get().compareTo(hold) < 0) {
+      wait = Optional.of(hold).filter(delay -> delay.compareTo(attempts.remaining()) < 0);
+    }
     if (origin == null && request instanceof UpdateRequest && attempts.maybeApplied()) {
       origin = endpoint;
     }

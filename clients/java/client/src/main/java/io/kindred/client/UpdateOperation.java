@@ -4,6 +4,7 @@ import io.grpc.Context;
 import io.grpc.Status;
 import io.kindred.client.GetResult.Conflict;
 import io.kindred.client.GetResult.Found;
+import io.kindred.v1.PutRequest;
 import java.time.Duration;
 import java.util.Comparator;
 import java.util.List;
@@ -54,7 +55,6 @@ final class UpdateOperation {
   private final Trace trace;
   private long deadlineNanos;
   private volatile boolean inFunction;
-  private boolean createsWithDefaultTtl;
   private int begun;
   private int resolved;
   private int races;
@@ -82,12 +82,6 @@ final class UpdateOperation {
     this.options = options;
     this.resolver = resolver;
     this.seen = seen;
-  }
-
-  /** Starts an update in which {@link Expiry.Keep} gives a new key the bucket's default TTL. */
-  CompletableFuture<UpdateResult> startWithDefaultTtl() {
-    createsWithDefaultTtl = true;
-    return start();
   }
 
   CompletableFuture<UpdateResult> start() {
@@ -160,33 +154,27 @@ final class UpdateOperation {
         update instanceof Update.Put put ? Optional.of(put.value()) : Optional.empty();
     WriteOptions write = options.write().orElse(client.defaultWrite());
     run(
-        () -> store(next, state, expiry(state), begun == 1 ? write : write.anonymous()),
+        () -> store(next, state, options.expiry(), begun == 1 ? write : write.anonymous()),
         written -> written(next, written),
         error -> writeFailed(error, state));
-  }
-
-  private Optional<Expiry> expiry(GetResult state) {
-    boolean usesDefault = createsWithDefaultTtl && state instanceof GetResult.Absent;
-    return options.expiry().filter(expiry -> !(usesDefault && expiry instanceof Expiry.Keep));
   }
 
   /**
    * Returns the latest expiration time that was read. It applies if the value is gone when the
    * write arrives. A linearizable key needs no such fallback, because its write fails if the value
-   * is gone.
+   * is gone. A new key has none either, so it gets the bucket's default.
    */
-  private static Expiry kept(GetResult state) {
+  private static Optional<Expiry> kept(GetResult state) {
     List<Version> values =
         state.versions().stream().filter(version -> !version.isDeletion()).toList();
-    if (state.revision().isPresent()
-        || values.stream().anyMatch(version -> version.expireTime().isEmpty())) {
-      return Expiry.keep();
+    boolean isLinearizable = state.revision().isPresent();
+    if (values.stream().anyMatch(version -> isLinearizable || version.expireTime().isEmpty())) {
+      return Optional.of(Expiry.keep());
     }
     return values.stream()
         .flatMap(version -> version.expireTime().stream())
         .max(Comparator.naturalOrder())
-        .map(Expiry::at)
-        .orElse(Expiry.keep());
+        .map(Expiry::at);
   }
 
   /** Handles a failure to write the result of the caller's function. */
@@ -325,10 +313,17 @@ final class UpdateOperation {
       return client.delete(key, DeleteOptions.replacing(context).withWrite(write));
     }
     PutOptions put = PutOptions.replacing(context).withWrite(write);
-    if (expiry.orElse(null) instanceof Expiry.Keep) {
-      return client.put(key, value.get(), put.withExpiry(kept(read)), true);
+    Expiry wanted = expiry.orElse(null);
+    if (wanted == null || wanted instanceof Expiry.Keep) {
+      PutRequest.Builder extra = PutRequest.newBuilder().setInheritsExpiry(true);
+      if (wanted == null) {
+        extra.setPrefersDefaultTtl(true);
+      }
+      return client.put(
+          key, value.get(), kept(read).map(put::withExpiry).orElse(put), extra.build());
     }
-    return client.put(key, value.get(), expiry.map(put::withExpiry).orElse(put));
+    return client.put(
+        key, value.get(), wanted instanceof Expiry.Never ? put : put.withExpiry(wanted));
   }
 
   private ConflictException conflict(

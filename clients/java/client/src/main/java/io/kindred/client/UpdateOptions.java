@@ -9,7 +9,8 @@ import java.util.Optional;
  * @param read the read options, or empty for QUORUM, or for LOCAL_QUORUM if the client or the
  *     bucket defaults to a local level
  * @param write the write options, or empty for the client's defaults
- * @param expiry the new value's expiration, or empty for the bucket's default
+ * @param expiry the new value's expiration. If it is empty, the update restarts the bucket's
+ *     default TTL. If the bucket has none, the key keeps its expiration.
  * @param attemptsMax the maximum number of attempts. The limit applies separately to writing the
  *     new value and to resolving siblings afterward. The client's timeout also applies.
  */
@@ -83,7 +84,8 @@ public record UpdateOptions(
   /**
    * Sets the new value's expiration.
    *
-   * @param time a TTL, an absolute time, or the expiration of the replaced value
+   * @param time a TTL, an absolute time, or the expiration of the replaced value. With {@link
+   *     Expiry#never()}, only the bucket's default TTL applies.
    * @return a copy of these options with the new setting
    */
   public UpdateOptions withExpiry(Expiry time) {

@@ -237,7 +237,7 @@ public final class KindredSessionRepository
 
   private static UpdateOptions expiringAfter(Duration timeout) {
     if (timeout.isNegative()) {
-      return MERGING;
+      return MERGING.withExpiry(Expiry.never());
     }
     Duration ttl = timeout.compareTo(TTL_MIN) < 0 ? TTL_MIN : timeout;
     return MERGING.withExpiry(Expiry.after(ttl.compareTo(TTL_MAX) > 0 ? TTL_MAX : ttl));

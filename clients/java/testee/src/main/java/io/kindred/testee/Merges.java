@@ -12,6 +12,7 @@ import io.kindred.client.Extremum;
 import io.kindred.client.Flag;
 import io.kindred.client.KindredClient;
 import io.kindred.client.Register;
+import io.kindred.client.RequestId;
 import io.kindred.client.SharedSet;
 import java.util.List;
 import java.util.Optional;
@@ -81,6 +82,10 @@ final class Merges {
   }
 
   private static long counter(Counter counter, JsonObject request) {
+    if (request.has("requestId")) {
+      RequestId id = RequestId.copyOf(Json.bytes(request.get("requestId")));
+      return counter.addOnce(request.get("number").getAsLong(), id);
+    }
     return request.has("number") ? counter.add(request.get("number").getAsLong()) : counter.value();
   }
 
