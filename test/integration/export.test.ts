@@ -30,6 +30,8 @@ beforeAll(async () => {
   const access = { audit_log: join(directory, '{id}.log') };
   [from, to] = await Promise.all([startLocalNodes(3, { buckets, access }), startLocalNodes(2)]);
   await fill(first(from));
+  // Each cluster drops an expired value in the background. Wait for that, or an export could differ from the next one.
+  await until(async () => !(await run(from, ['export'])).out.includes(expiredText));
 });
 
 afterAll(async () => {
@@ -39,6 +41,7 @@ afterAll(async () => {
 
 const addSibling = { $case: 'blind', value: BlindWrite.BLIND_WRITE_ADD_SIBLING } as const;
 const plainKeys = 300;
+const expiredText = 'expired long ago';
 
 function first({ nodes }: LocalNodes): LocalNode {
   return nodes[0] as LocalNode;
@@ -63,7 +66,7 @@ async function fill({ clients }: LocalNode): Promise<void> {
   await put('raced', 'blue', { causality: addSibling });
   await put('gone', 'x');
   await keyValue.delete({ key: { key: Buffer.from('gone') } });
-  await put('brief', 'x', { expiry: { $case: 'expireTime', value: { seconds: 1_000_000_000, nanos: 0 } } });
+  await put('brief', expiredText, { expiry: { $case: 'expireTime', value: { seconds: 1_000_000_000, nanos: 0 } } });
   const grouped = { group: Buffer.from('ann'), groupKey: Buffer.from('cart') };
   await keyValue.put({ key: grouped, value: { data: Buffer.from('tea') } });
   const changes: Change[] = [{ path: ['likes'], change: { $case: 'count', value: '7' } }];

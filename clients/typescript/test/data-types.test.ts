@@ -32,7 +32,7 @@ async function tallyNode(requests: UpdateRequest[], failures = 0): Promise<Await
       requests.push(request);
       if (left-- > 0) {
         reject(context, Status.UNAVAILABLE, 'later', {
-          writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
+          writeOutcome: WriteOutcome.WRITE_OUTCOME_UNKNOWN,
           safeToRetry: true,
         });
       }

@@ -116,7 +116,7 @@ describe('a pipeline', () => {
   // grpc-js can discard responses when an error status arrives. This node omits the result instead, which looks the same.
   test.for([
     { when: 'after a response', responses: 1, outcome: 'UNKNOWN', retry: true },
-    { when: 'before any response', responses: 0, outcome: 'NOT_APPLIED', retry: undefined },
+    { when: 'before any response', responses: 0, outcome: 'NOT_APPLIED', retry: false },
   ])('reports $outcome if a node drains $when', async ({ responses, outcome, retry }) => {
     const retries: (boolean | undefined)[] = [];
     const drains = await node({
@@ -135,7 +135,7 @@ describe('a pipeline', () => {
     await using pipeline = clientOf([drains], { timeoutMs: 600_000 }).pipeline();
     const error = await failureOf(pipeline.put('b', 'k', 'v', { attempts: 2 }));
     expect(error).toMatchObject({ reason: 'NODE_DRAINING', outcome, safeToRetry: true });
-    expect(retries).toEqual([undefined, retry]);
+    expect(retries).toEqual([false, retry]);
   });
 
   test('fails only the item that failed', async () => {

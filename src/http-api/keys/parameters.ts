@@ -158,7 +158,7 @@ export const writeHeaders = {
     .optional()
     .openapi({
       description:
-        'A unique ID for this write, such as a UUID. A retry with the same ID is applied only once.',
+        'A unique ID for this write, such as a UUID. For 10 minutes, an ID is applied at most once.',
     }),
 };
 

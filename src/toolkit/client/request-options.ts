@@ -157,7 +157,7 @@ export function addWriteOptions(command: Command): Command {
     )
     .option(
       '--request-id <id>',
-      'request ID of 32 hex digits; a retry with the same ID is applied only once (default: random)',
+      'request ID of 32 hex digits; for 10 minutes, an ID is applied at most once (default: random)',
     )
     .optionsGroup(noGroup);
 }

@@ -434,8 +434,8 @@ const (
 	// A resume token is corrupt, or belongs to a different request or cluster. Start over without a token. Code:
 	// `INVALID_ARGUMENT`.
 	ErrorReason_ERROR_REASON_RESUME_INVALID ErrorReason = 29
-	// A retried write to a linearizable key was not executed. Other writes have changed the key since the first attempt,
-	// and Kindred can no longer tell whether that attempt was applied. Read the key to check its state. Code: `ABORTED`.
+	// A retried write was not executed, because Kindred can't tell whether an earlier attempt was applied. Read the key
+	// to check its state. Code: `ABORTED`.
 	ErrorReason_ERROR_REASON_REQUEST_FORGOTTEN ErrorReason = 30
 	// The counter doesn't recognize `RunningTotal.writer_id`, because the key was deleted or the counter has more clients
 	// than it can track. This attempt had no effect. Request a new writer ID. Code: `FAILED_PRECONDITION`. If the call
@@ -1430,26 +1430,22 @@ type WriteOptions struct {
 	Handoff Handoff `protobuf:"varint,3,opt,name=handoff,proto3,enum=kindred.v1.Handoff" json:"handoff,omitempty"`
 	// How durably the replicas must store the write. Default: `Bucket.default_durability`.
 	Durability Durability `protobuf:"varint,4,opt,name=durability,proto3,enum=kindred.v1.Durability" json:"durability,omitempty"`
-	// A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write, so that Kindred
-	// can recognize the retry instead of applying it again. For linearizable buckets, see `retry`. In other buckets, a
-	// replica recognizes a retry if it received the first attempt. The replica remembers the ID for as long as the
-	// written version exists, and for a short time afterward. A retry that isn't recognized can overwrite a newer value,
-	// unless it has a context. If you reuse the ID for a different value or TTL, the call fails with `INVALID_ARGUMENT`
-	// (`REQUEST_ID_REUSED`). Default: empty, in which case a retried write may be applied twice.
+	// A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. Kindred
+	// remembers it for at least 10 minutes, and returns the original result instead of applying the write again. If you
+	// reuse the ID for a different value or TTL, the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default:
+	// empty, in which case every call is a new write.
 	RequestId []byte `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry any
-	// write, so that a replica that doesn't know the ID asks the others. See also `UpdateRequest.options`. Default: false.
+	// Whether an earlier attempt with the same `request_id` may have been applied. Set it to true after an unknown
+	// outcome, and if you can't tell, as with an ID that you have saved. If Kindred can't tell whether such an attempt
+	// was applied, the call fails with `ABORTED` (`REQUEST_FORGOTTEN`). See also `UpdateRequest.options`.
 	//
-	// In a linearizable bucket, a marked retry that arrives within 10 minutes of the first attempt is never applied a
-	// second time, no matter how often the key was written in between. If Kindred can't tell whether an earlier attempt
-	// was applied, the call fails with `ABORTED` (`REQUEST_FORGOTTEN`). A later retry is recognized as long as a replica
-	// still has its ID, and otherwise counts as a new write. Each node keeps at least its last 1,000,000 IDs. A write
-	// with a revision condition or a context never overwrites a newer value, no matter when you retry it.
+	// An explicit false declares that no earlier attempt can take effect, which saves a round trip between replicas in a
+	// last-write-wins bucket. Default: unset, in which case a write without `start_by_micros` may be a retry.
 	Retry *bool `protobuf:"varint,7,opt,name=retry,proto3,oneof" json:"retry,omitempty"`
 	// The start deadline of this attempt, on the clock that `ProbeService.Probe` reports. If the write hasn't started by
 	// then, it fails with `UNAVAILABLE` (`LATE_WRITE`) and is not applied. Once this time has passed, you can stop
-	// waiting for a put, delete or touch, and resend it to another node with `start_after_micros`. Default: no start
-	// deadline.
+	// waiting for a put, delete or touch, and resend it to another node with `start_after_micros`. Don't retry an update
+	// with an unknown outcome before this time has passed. Default: no start deadline.
 	StartByMicros *uint64 `protobuf:"varint,8,opt,name=start_by_micros,json=startByMicros,proto3,oneof" json:"start_by_micros,omitempty"`
 	// The `start_by_micros` of an earlier attempt whose outcome is unknown. Set it only after that time has passed.
 	// Kindred orders this attempt after the earlier one, even if the earlier one is waiting on a node whose clocks have
@@ -1820,8 +1816,9 @@ type ErrorDetail struct {
 	Reason ErrorReason `protobuf:"varint,1,opt,name=reason,proto3,enum=kindred.v1.ErrorReason" json:"reason,omitempty"`
 	// Whether the write was applied. It is unspecified for reads.
 	WriteOutcome WriteOutcome `protobuf:"varint,2,opt,name=write_outcome,json=writeOutcome,proto3,enum=kindred.v1.WriteOutcome" json:"write_outcome,omitempty"`
-	// Whether you can resend the same request without the risk of applying it twice. It is always true for reads and for
-	// writes that were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
+	// Whether you can resend the same request within 10 minutes without the risk of applying it twice. It is always true
+	// for reads and for writes that were not applied. For a write with an unknown outcome, it is true only if the write
+	// has a request ID.
 	SafeToRetry bool `protobuf:"varint,3,opt,name=safe_to_retry,json=safeToRetry,proto3" json:"safe_to_retry,omitempty"`
 	// How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. This field is
 	// unset if you can retry immediately, and also if retrying won't help.

@@ -340,8 +340,8 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     `INVALID_ARGUMENT`.
     """
     ERROR_REASON_REQUEST_FORGOTTEN: _ErrorReason.ValueType  # 30
-    """A retried write to a linearizable key was not executed. Other writes have changed the key since the first attempt,
-    and Kindred can no longer tell whether that attempt was applied. Read the key to check its state. Code: `ABORTED`.
+    """A retried write was not executed, because Kindred can't tell whether an earlier attempt was applied. Read the key
+    to check its state. Code: `ABORTED`.
     """
     ERROR_REASON_WRITER_EXPIRED: _ErrorReason.ValueType  # 31
     """The counter doesn't recognize `RunningTotal.writer_id`, because the key was deleted or the counter has more clients
@@ -450,8 +450,8 @@ ERROR_REASON_RESUME_INVALID: ErrorReason.ValueType  # 29
 `INVALID_ARGUMENT`.
 """
 ERROR_REASON_REQUEST_FORGOTTEN: ErrorReason.ValueType  # 30
-"""A retried write to a linearizable key was not executed. Other writes have changed the key since the first attempt,
-and Kindred can no longer tell whether that attempt was applied. Read the key to check its state. Code: `ABORTED`.
+"""A retried write was not executed, because Kindred can't tell whether an earlier attempt was applied. Read the key
+to check its state. Code: `ABORTED`.
 """
 ERROR_REASON_WRITER_EXPIRED: ErrorReason.ValueType  # 31
 """The counter doesn't recognize `RunningTotal.writer_id`, because the key was deleted or the counter has more clients
@@ -1015,28 +1015,24 @@ class WriteOptions(_message.Message):
     durability: Global___Durability.ValueType
     """How durably the replicas must store the write. Default: `Bucket.default_durability`."""
     request_id: _builtins.bytes
-    """A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write, so that Kindred
-    can recognize the retry instead of applying it again. For linearizable buckets, see `retry`. In other buckets, a
-    replica recognizes a retry if it received the first attempt. The replica remembers the ID for as long as the
-    written version exists, and for a short time afterward. A retry that isn't recognized can overwrite a newer value,
-    unless it has a context. If you reuse the ID for a different value or TTL, the call fails with `INVALID_ARGUMENT`
-    (`REQUEST_ID_REUSED`). Default: empty, in which case a retried write may be applied twice.
+    """A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. Kindred
+    remembers it for at least 10 minutes, and returns the original result instead of applying the write again. If you
+    reuse the ID for a different value or TTL, the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default:
+    empty, in which case every call is a new write.
     """
     retry: _builtins.bool
-    """Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry any
-    write, so that a replica that doesn't know the ID asks the others. See also `UpdateRequest.options`. Default: false.
+    """Whether an earlier attempt with the same `request_id` may have been applied. Set it to true after an unknown
+    outcome, and if you can't tell, as with an ID that you have saved. If Kindred can't tell whether such an attempt
+    was applied, the call fails with `ABORTED` (`REQUEST_FORGOTTEN`). See also `UpdateRequest.options`.
 
-    In a linearizable bucket, a marked retry that arrives within 10 minutes of the first attempt is never applied a
-    second time, no matter how often the key was written in between. If Kindred can't tell whether an earlier attempt
-    was applied, the call fails with `ABORTED` (`REQUEST_FORGOTTEN`). A later retry is recognized as long as a replica
-    still has its ID, and otherwise counts as a new write. Each node keeps at least its last 1,000,000 IDs. A write
-    with a revision condition or a context never overwrites a newer value, no matter when you retry it.
+    An explicit false declares that no earlier attempt can take effect, which saves a round trip between replicas in a
+    last-write-wins bucket. Default: unset, in which case a write without `start_by_micros` may be a retry.
     """
     start_by_micros: _builtins.int
     """The start deadline of this attempt, on the clock that `ProbeService.Probe` reports. If the write hasn't started by
     then, it fails with `UNAVAILABLE` (`LATE_WRITE`) and is not applied. Once this time has passed, you can stop
-    waiting for a put, delete or touch, and resend it to another node with `start_after_micros`. Default: no start
-    deadline.
+    waiting for a put, delete or touch, and resend it to another node with `start_after_micros`. Don't retry an update
+    with an unknown outcome before this time has passed. Default: no start deadline.
     """
     start_after_micros: _builtins.int
     """The `start_by_micros` of an earlier attempt whose outcome is unknown. Set it only after that time has passed.
@@ -1235,8 +1231,9 @@ class ErrorDetail(_message.Message):
     write_outcome: Global___WriteOutcome.ValueType
     """Whether the write was applied. It is unspecified for reads."""
     safe_to_retry: _builtins.bool
-    """Whether you can resend the same request without the risk of applying it twice. It is always true for reads and for
-    writes that were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
+    """Whether you can resend the same request within 10 minutes without the risk of applying it twice. It is always true
+    for reads and for writes that were not applied. For a write with an unknown outcome, it is true only if the write
+    has a request ID.
     """
     required: _builtins.int
     """The number of replicas that the consistency level requires, or 0 if not applicable."""

@@ -226,28 +226,24 @@ pub struct WriteOptions {
     /// How durably the replicas must store the write. Default: `Bucket.default_durability`.
     #[prost(enumeration="Durability", tag="4")]
     pub durability: i32,
-    /// A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write, so that Kindred
-    /// can recognize the retry instead of applying it again. For linearizable buckets, see `retry`. In other buckets, a
-    /// replica recognizes a retry if it received the first attempt. The replica remembers the ID for as long as the
-    /// written version exists, and for a short time afterward. A retry that isn't recognized can overwrite a newer value,
-    /// unless it has a context. If you reuse the ID for a different value or TTL, the call fails with `INVALID_ARGUMENT`
-    /// (`REQUEST_ID_REUSED`). Default: empty, in which case a retried write may be applied twice.
+    /// A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. Kindred
+    /// remembers it for at least 10 minutes, and returns the original result instead of applying the write again. If you
+    /// reuse the ID for a different value or TTL, the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default:
+    /// empty, in which case every call is a new write.
     #[prost(bytes="bytes", tag="5")]
     pub request_id: ::prost::bytes::Bytes,
-    /// Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry any
-    /// write, so that a replica that doesn't know the ID asks the others. See also `UpdateRequest.options`. Default: false.
+    /// Whether an earlier attempt with the same `request_id` may have been applied. Set it to true after an unknown
+    /// outcome, and if you can't tell, as with an ID that you have saved. If Kindred can't tell whether such an attempt
+    /// was applied, the call fails with `ABORTED` (`REQUEST_FORGOTTEN`). See also `UpdateRequest.options`.
     ///
-    /// In a linearizable bucket, a marked retry that arrives within 10 minutes of the first attempt is never applied a
-    /// second time, no matter how often the key was written in between. If Kindred can't tell whether an earlier attempt
-    /// was applied, the call fails with `ABORTED` (`REQUEST_FORGOTTEN`). A later retry is recognized as long as a replica
-    /// still has its ID, and otherwise counts as a new write. Each node keeps at least its last 1,000,000 IDs. A write
-    /// with a revision condition or a context never overwrites a newer value, no matter when you retry it.
+    /// An explicit false declares that no earlier attempt can take effect, which saves a round trip between replicas in a
+    /// last-write-wins bucket. Default: unset, in which case a write without `start_by_micros` may be a retry.
     #[prost(bool, optional, tag="7")]
     pub retry: ::core::option::Option<bool>,
     /// The start deadline of this attempt, on the clock that `ProbeService.Probe` reports. If the write hasn't started by
     /// then, it fails with `UNAVAILABLE` (`LATE_WRITE`) and is not applied. Once this time has passed, you can stop
-    /// waiting for a put, delete or touch, and resend it to another node with `start_after_micros`. Default: no start
-    /// deadline.
+    /// waiting for a put, delete or touch, and resend it to another node with `start_after_micros`. Don't retry an update
+    /// with an unknown outcome before this time has passed. Default: no start deadline.
     #[prost(uint64, optional, tag="8")]
     pub start_by_micros: ::core::option::Option<u64>,
     /// The `start_by_micros` of an earlier attempt whose outcome is unknown. Set it only after that time has passed.
@@ -356,8 +352,9 @@ pub struct ErrorDetail {
     /// Whether the write was applied. It is unspecified for reads.
     #[prost(enumeration="WriteOutcome", tag="2")]
     pub write_outcome: i32,
-    /// Whether you can resend the same request without the risk of applying it twice. It is always true for reads and for
-    /// writes that were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
+    /// Whether you can resend the same request within 10 minutes without the risk of applying it twice. It is always true
+    /// for reads and for writes that were not applied. For a write with an unknown outcome, it is true only if the write
+    /// has a request ID.
     #[prost(bool, tag="3")]
     pub safe_to_retry: bool,
     /// How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. This field is
@@ -738,8 +735,8 @@ pub enum ErrorReason {
     /// A resume token is corrupt, or belongs to a different request or cluster. Start over without a token. Code:
     /// `INVALID_ARGUMENT`.
     ResumeInvalid = 29,
-    /// A retried write to a linearizable key was not executed. Other writes have changed the key since the first attempt,
-    /// and Kindred can no longer tell whether that attempt was applied. Read the key to check its state. Code: `ABORTED`.
+    /// A retried write was not executed, because Kindred can't tell whether an earlier attempt was applied. Read the key
+    /// to check its state. Code: `ABORTED`.
     RequestForgotten = 30,
     /// The counter doesn't recognize `RunningTotal.writer_id`, because the key was deleted or the counter has more clients
     /// than it can track. This attempt had no effect. Request a new writer ID. Code: `FAILED_PRECONDITION`. If the call
@@ -1895,8 +1892,8 @@ pub mod put_request {
         #[prost(message, tag="7")]
         ExpireTime(::prost_types::Timestamp),
         /// Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
-        /// expiration time applies. If any of those values has no expiration time, the new version never expires. It also
-        /// never expires if there is no value to replace. If you set this field, it must be true.
+        /// expiration time applies. If any of those values has no expiration time, the new version never expires. A new key
+        /// gets the bucket's default TTL. If you set this field, it must be true.
         #[prost(bool, tag="8")]
         KeepExpiry(bool),
         /// Stores a version that never expires, even if the bucket has a default TTL. If you set this field, it must be true.
@@ -2138,13 +2135,12 @@ pub struct UpdateRequest {
     /// default TTL.
     #[prost(message, optional, tag="4")]
     pub ttl: ::core::option::Option<::prost_types::Duration>,
-    /// The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
-    /// set `retry` on every attempt after the first.
+    /// The write options. At a quorum level, an update with a `request_id` takes effect at most once within 10 minutes,
+    /// whichever nodes receive it. A retry has an unknown outcome while the node that ran the first attempt is unreachable
+    /// and no other replica has that attempt. Keep retrying with the same ID.
     ///
-    /// The update can still be applied twice if only one replica received the first attempt. This happens if the retry
-    /// arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
-    /// ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
-    /// memory for up to 10 minutes or 100,000 writes, whichever comes first.
+    /// At a weaker level, with sloppy handoff, or across regions at a local level, this holds only if you set `retry` on
+    /// each attempt that follows an unknown outcome. Such an attempt needs more replicas than its level does.
     #[prost(message, optional, tag="5")]
     pub options: ::core::option::Option<WriteOptions>,
 }

@@ -179,8 +179,8 @@ export interface PutRequest {
     | //
     /**
      * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
-     * expiration time applies. If any of those values has no expiration time, the new version never expires. It also
-     * never expires if there is no value to replace. If you set this field, it must be true.
+     * expiration time applies. If any of those values has no expiration time, the new version never expires. A new key
+     * gets the bucket's default TTL. If you set this field, it must be true.
      */
     { $case: "keepExpiry"; value: boolean }
     | //
@@ -485,13 +485,12 @@ export interface UpdateRequest {
     | Duration
     | undefined;
   /**
-   * The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
-   * set `retry` on every attempt after the first.
+   * The write options. At a quorum level, an update with a `request_id` takes effect at most once within 10 minutes,
+   * whichever nodes receive it. A retry has an unknown outcome while the node that ran the first attempt is unreachable
+   * and no other replica has that attempt. Keep retrying with the same ID.
    *
-   * The update can still be applied twice if only one replica received the first attempt. This happens if the retry
-   * arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
-   * ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
-   * memory for up to 10 minutes or 100,000 writes, whichever comes first.
+   * At a weaker level, with sloppy handoff, or across regions at a local level, this holds only if you set `retry` on
+   * each attempt that follows an unknown outcome. Such an attempt needs more replicas than its level does.
    */
   options: WriteOptions | undefined;
 }
