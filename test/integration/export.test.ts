@@ -30,8 +30,6 @@ beforeAll(async () => {
   const access = { audit_log: join(directory, '{id}.log') };
   [from, to] = await Promise.all([startLocalNodes(3, { buckets, access }), startLocalNodes(2)]);
   await fill(first(from));
-  // Each cluster drops an expired value in the background. Wait for that, or an export could differ from the next one.
-  await until(async () => !(await run(from, ['export'])).out.includes(expiredText));
 });
 
 afterAll(async () => {
@@ -41,7 +39,6 @@ afterAll(async () => {
 
 const addSibling = { $case: 'blind', value: BlindWrite.BLIND_WRITE_ADD_SIBLING } as const;
 const plainKeys = 300;
-const expiredText = 'expired long ago';
 
 function first({ nodes }: LocalNodes): LocalNode {
   return nodes[0] as LocalNode;
@@ -66,7 +63,7 @@ async function fill({ clients }: LocalNode): Promise<void> {
   await put('raced', 'blue', { causality: addSibling });
   await put('gone', 'x');
   await keyValue.delete({ key: { key: Buffer.from('gone') } });
-  await put('brief', expiredText, { expiry: { $case: 'expireTime', value: { seconds: 1_000_000_000, nanos: 0 } } });
+  await put('brief', 'x', { expiry: { $case: 'expireTime', value: { seconds: 1_000_000_000, nanos: 0 } } });
   const grouped = { group: Buffer.from('ann'), groupKey: Buffer.from('cart') };
   await keyValue.put({ key: grouped, value: { data: Buffer.from('tea') } });
   const changes: Change[] = [{ path: ['likes'], change: { $case: 'count', value: '7' } }];
@@ -79,11 +76,15 @@ async function fill({ clients }: LocalNode): Promise<void> {
   await retrying.update({ key: { bucket: 'exact', key: Buffer.from('n') }, changes });
 }
 
-/** Returns the sorted record lines, without the header, whose timestamp varies. */
+/**
+ * Returns the sorted record lines, without the header, whose timestamp varies. A cluster can drop the expired value of `brief` at any
+ * time, so its line has only the key and the clock.
+ */
 function recordsOf(exported: string): readonly string[] {
   return exported
     .split('\n')
     .filter((line) => line.startsWith('{"key"'))
+    .map((line) => (line.includes(`"${btoa('brief')}"`) ? line.replace(/,"versions":.*/, '}') : line))
     .sort();
 }
 
@@ -93,6 +94,7 @@ test('records are unchanged after an export, an import into another cluster and 
   expect(exported.code).toBe(0);
   const lines = recordsOf(exported.out);
   expect(lines).toHaveLength(plainKeys + 5);
+  expect(lines.filter((line) => !line.includes('"versions"'))).toHaveLength(1);
 
   const imported = await run(to, ['import', '--json'], exported.out);
   expect(imported.json()).toEqual({
