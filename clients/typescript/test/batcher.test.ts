@@ -192,7 +192,7 @@ test.for([
   const put = rig.client.put('b', 'hold', 'v');
   await rig.respond('hold', { status });
   await put;
-  expect(rig.unary).toEqual([{ key: 'hold', retry: undefined }]);
+  expect(rig.unary).toEqual([{ key: 'hold', retry: false }]);
 });
 
 test.for<[string, (rig: Rig) => void]>([
@@ -225,7 +225,7 @@ test('a stream that the node rejects does not use up an attempt', async () => {
   const { output, context } = rig.stream;
   output.write(() => reject(context, Status.UNAVAILABLE, 'draining', draining));
   await put;
-  expect(rig.unary).toEqual([{ key: 'hold', retry: undefined }]);
+  expect(rig.unary).toEqual([{ key: 'hold', retry: false }]);
 });
 
 test('calls stay unary if the endpoint does not serve streams', async () => {
@@ -408,5 +408,5 @@ test.for<[string, (rig: Rig) => void]>([
   await failureOf(rig.client.put('b', 'late', 'v', { timeoutMs: 50 }));
   interrupt(rig);
   await put;
-  expect(other.unary).toContainEqual({ key: 'waiting', retry: undefined });
+  expect(other.unary).toContainEqual({ key: 'waiting', retry: false });
 });

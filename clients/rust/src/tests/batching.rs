@@ -241,7 +241,10 @@ async fn a_failed_stream_pauses_batching_and_its_calls_are_sent_again() {
             || Reply::FailStream(Status::invalid_argument("about another call")),
             Some(true),
         ),
-        (|| Reply::FailStream(not_applied(Code::Unavailable)), None),
+        (
+            || Reply::FailStream(not_applied(Code::Unavailable)),
+            Some(false),
+        ),
     ];
     for (ending, retry) in endings {
         let node = node_with(ending).await;

@@ -54,7 +54,8 @@ type KeyValueServiceClient interface {
 	// deletion. If a counter has changed since the request's context was read, the call fails with `CONFLICT`.
 	Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*DeleteResponse, error)
 	// Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
-	// region that has copies of the bucket, even at a weaker consistency level.
+	// region that has copies of the bucket, even at a weaker consistency level. Outside of linearizable buckets, a touch
+	// in a value's last second, or in the last quarter of a shorter TTL, waits for the expiry and isn't applied.
 	Touch(ctx context.Context, in *TouchRequest, opts ...grpc.CallOption) (*TouchResponse, error)
 	// Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
 	// automatically instead of creating siblings.
@@ -282,7 +283,8 @@ type KeyValueServiceServer interface {
 	// deletion. If a counter has changed since the request's context was read, the call fails with `CONFLICT`.
 	Delete(context.Context, *DeleteRequest) (*DeleteResponse, error)
 	// Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
-	// region that has copies of the bucket, even at a weaker consistency level.
+	// region that has copies of the bucket, even at a weaker consistency level. Outside of linearizable buckets, a touch
+	// in a value's last second, or in the last quarter of a shorter TTL, waits for the expiry and isn't applied.
 	Touch(context.Context, *TouchRequest) (*TouchResponse, error)
 	// Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
 	// automatically instead of creating siblings.

@@ -172,8 +172,10 @@ class PutRequest(_message.Message):
     """How a write without a context treats the stored versions."""
     keep_expiry: _builtins.bool
     """Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
-    expiration time applies. If any of those values has no expiration time, the new version never expires. A new key
-    gets the bucket's default TTL. If you set this field, it must be true.
+    expiration time applies. If any of those values has no expiration time, the new version never expires. An
+    absent key gets the bucket's default TTL. Outside of linearizable buckets, an expired value passes on the length
+    of its TTL, and the write fails with `CONFLICT` if the value was deleted after `context` was read. If you set this
+    field, it must be true.
     """
     never: _builtins.bool
     """Stores a version that never expires, even if the bucket has a default TTL. If you set this field, it must be true."""

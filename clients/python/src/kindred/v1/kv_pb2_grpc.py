@@ -138,7 +138,8 @@ class KeyValueServiceServicer(object):
 
     def Touch(self, request, context):
         """Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
-        region that has copies of the bucket, even at a weaker consistency level.
+        region that has copies of the bucket, even at a weaker consistency level. Outside of linearizable buckets, a touch
+        in a value's last second, or in the last quarter of a shorter TTL, waits for the expiry and isn't applied.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

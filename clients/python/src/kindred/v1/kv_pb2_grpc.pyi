@@ -48,7 +48,8 @@ class KeyValueServiceStub:
     """
     Touch: _grpc.UnaryUnaryMultiCallable[_kv_pb2.TouchRequest, _kv_pb2.TouchResponse]
     """Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
-    region that has copies of the bucket, even at a weaker consistency level.
+    region that has copies of the bucket, even at a weaker consistency level. Outside of linearizable buckets, a touch
+    in a value's last second, or in the last quarter of a shorter TTL, waits for the expiry and isn't applied.
     """
     Update: _grpc.UnaryUnaryMultiCallable[_kv_pb2.UpdateRequest, _kv_pb2.UpdateResponse]
     """Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
@@ -107,7 +108,8 @@ class KeyValueServiceAsyncStub(KeyValueServiceStub):
     """
     Touch: _aio.UnaryUnaryMultiCallable[_kv_pb2.TouchRequest, _kv_pb2.TouchResponse]  # type: ignore[assignment]
     """Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
-    region that has copies of the bucket, even at a weaker consistency level.
+    region that has copies of the bucket, even at a weaker consistency level. Outside of linearizable buckets, a touch
+    in a value's last second, or in the last quarter of a shorter TTL, waits for the expiry and isn't applied.
     """
     Update: _aio.UnaryUnaryMultiCallable[_kv_pb2.UpdateRequest, _kv_pb2.UpdateResponse]  # type: ignore[assignment]
     """Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
@@ -183,7 +185,8 @@ class KeyValueServiceServicer:
         context: _ServicerContext,
     ) -> _typing.Union[_kv_pb2.TouchResponse, _abc.Awaitable[_kv_pb2.TouchResponse]]:
         """Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
-        region that has copies of the bucket, even at a weaker consistency level.
+        region that has copies of the bucket, even at a weaker consistency level. Outside of linearizable buckets, a touch
+        in a value's last second, or in the last quarter of a shorter TTL, waits for the expiry and isn't applied.
         """
 
     def Update(

@@ -1892,8 +1892,10 @@ pub mod put_request {
         #[prost(message, tag="7")]
         ExpireTime(::prost_types::Timestamp),
         /// Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
-        /// expiration time applies. If any of those values has no expiration time, the new version never expires. A new key
-        /// gets the bucket's default TTL. If you set this field, it must be true.
+        /// expiration time applies. If any of those values has no expiration time, the new version never expires. An
+        /// absent key gets the bucket's default TTL. Outside of linearizable buckets, an expired value passes on the length
+        /// of its TTL, and the write fails with `CONFLICT` if the value was deleted after `context` was read. If you set this
+        /// field, it must be true.
         #[prost(bool, tag="8")]
         KeepExpiry(bool),
         /// Stores a version that never expires, even if the bucket has a default TTL. If you set this field, it must be true.
