@@ -1052,7 +1052,7 @@ export interface WriteOptions {
    * can recognize the retry instead of applying it again. At `QUORUM` or above, and in a linearizable bucket, an ID
    * takes effect at most once within 10 minutes. A later retry may count as a new write, and can then overwrite a newer
    * value, unless it has a context. If you reuse the ID for a different value or TTL, the call fails with
-   * `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty, in which case a retried write may be applied twice.
+   * `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty, in which case every call is a new write.
    */
   requestId: Uint8Array;
   /**
@@ -1069,8 +1069,8 @@ export interface WriteOptions {
   /**
    * The start deadline of this attempt, on the clock that `ProbeService.Probe` reports. If the write hasn't started by
    * then, it fails with `UNAVAILABLE` (`LATE_WRITE`) and is not applied. Once this time has passed, you can stop
-   * waiting for a put, delete or touch, and resend it to another node with `start_after_micros`. Default: no start
-   * deadline.
+   * waiting for a put, delete or touch, and resend it to another node with `start_after_micros`. Don't retry an update
+   * with an unknown outcome before this time has passed. Default: no start deadline.
    */
   startByMicros?:
     | number
@@ -1161,8 +1161,9 @@ export interface ErrorDetail {
   /** Whether the write was applied. It is unspecified for reads. */
   writeOutcome: WriteOutcome;
   /**
-   * Whether you can resend the same request without the risk of applying it twice. It is always true for reads and for
-   * writes that were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
+   * Whether you can resend the same request within 10 minutes without the risk of applying it twice. It is always true
+   * for reads and for writes that were not applied. For a write with an unknown outcome, it is true only if the write
+   * has a request ID.
    */
   safeToRetry: boolean;
   /**

@@ -434,8 +434,8 @@ const (
 	// A resume token is corrupt, or belongs to a different request or cluster. Start over without a token. Code:
 	// `INVALID_ARGUMENT`.
 	ErrorReason_ERROR_REASON_RESUME_INVALID ErrorReason = 29
-	// A retried write was not executed, because Kindred can't tell whether an earlier attempt was applied. Read the key
-	// to check its state. Code: `ABORTED`.
+	// A retried write was not executed. Other writes have changed the key since the first attempt, and Kindred can no
+	// longer tell whether that attempt was applied. Read the key to check its state. Code: `ABORTED`.
 	ErrorReason_ERROR_REASON_REQUEST_FORGOTTEN ErrorReason = 30
 	// The counter doesn't recognize `RunningTotal.writer_id`, because the key was deleted or the counter has more clients
 	// than it can track. This attempt had no effect. Request a new writer ID. Code: `FAILED_PRECONDITION`. If the call
@@ -1430,17 +1430,18 @@ type WriteOptions struct {
 	Handoff Handoff `protobuf:"varint,3,opt,name=handoff,proto3,enum=kindred.v1.Handoff" json:"handoff,omitempty"`
 	// How durably the replicas must store the write. Default: `Bucket.default_durability`.
 	Durability Durability `protobuf:"varint,4,opt,name=durability,proto3,enum=kindred.v1.Durability" json:"durability,omitempty"`
-	// A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. Kindred
-	// remembers it for at least 10 minutes, and returns the original result instead of applying the write again. If you
-	// reuse the ID for a different value or TTL, the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default:
-	// empty, in which case every call is a new write.
+	// A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write, so that Kindred
+	// can recognize the retry instead of applying it again. At `QUORUM` or above, and in a linearizable bucket, an ID
+	// takes effect at most once within 10 minutes. A later retry may count as a new write, and can then overwrite a newer
+	// value, unless it has a context. If you reuse the ID for a different value or TTL, the call fails with
+	// `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty, in which case every call is a new write.
 	RequestId []byte `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Whether an earlier attempt with the same `request_id` may have been applied. Set it to true after an unknown
-	// outcome, and if you can't tell, as with an ID that you have saved. If Kindred can't tell whether such an attempt
-	// was applied, the call fails with `ABORTED` (`REQUEST_FORGOTTEN`). See also `UpdateRequest.options`.
+	// Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry any
+	// write. If Kindred can't tell whether an earlier attempt was applied, a marked retry fails with `ABORTED`
+	// (`REQUEST_FORGOTTEN`), whereas an unmarked one is executed. See also `UpdateRequest.options`.
 	//
-	// An explicit false declares that no earlier attempt can take effect, which saves a round trip between replicas in a
-	// last-write-wins bucket. Default: unset, in which case a write without `start_by_micros` may be a retry.
+	// Set it to false on a first attempt. If it is unset, and the write has an ID but no start deadline, a put or delete
+	// in a last-write-wins bucket first asks the other replicas, which takes one more round trip.
 	Retry *bool `protobuf:"varint,7,opt,name=retry,proto3,oneof" json:"retry,omitempty"`
 	// The start deadline of this attempt, on the clock that `ProbeService.Probe` reports. If the write hasn't started by
 	// then, it fails with `UNAVAILABLE` (`LATE_WRITE`) and is not applied. Once this time has passed, you can stop

@@ -179,8 +179,10 @@ export interface PutRequest {
     | //
     /**
      * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
-     * expiration time applies. If any of those values has no expiration time, the new version never expires. A new key
-     * gets the bucket's default TTL. If you set this field, it must be true.
+     * expiration time applies. If any of those values has no expiration time, the new version never expires. An
+     * absent key gets the bucket's default TTL. Outside of linearizable buckets, an expired value passes on the length
+     * of its TTL, and the write fails with `CONFLICT` if the value was deleted after `context` was read. If you set this
+     * field, it must be true.
      */
     { $case: "keepExpiry"; value: boolean }
     | //
@@ -6318,7 +6320,8 @@ export const KeyValueServiceDefinition = {
     },
     /**
      * Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
-     * region that has copies of the bucket, even at a weaker consistency level.
+     * region that has copies of the bucket, even at a weaker consistency level. Outside of linearizable buckets, a touch
+     * in a value's last second, or in the last quarter of a shorter TTL, waits for the expiry and isn't applied.
      */
     touch: {
       name: "Touch",
@@ -6449,7 +6452,8 @@ export interface KeyValueServiceImplementation<CallContextExt = {}> {
   delete(request: DeleteRequest, context: CallContext & CallContextExt): Promise<DeepPartial<DeleteResponse>>;
   /**
    * Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
-   * region that has copies of the bucket, even at a weaker consistency level.
+   * region that has copies of the bucket, even at a weaker consistency level. Outside of linearizable buckets, a touch
+   * in a value's last second, or in the last quarter of a shorter TTL, waits for the expiry and isn't applied.
    */
   touch(request: TouchRequest, context: CallContext & CallContextExt): Promise<DeepPartial<TouchResponse>>;
   /**
@@ -6530,7 +6534,8 @@ export interface KeyValueServiceClient<CallOptionsExt = {}> {
   delete(request: DeepPartial<DeleteRequest>, options?: CallOptions & CallOptionsExt): Promise<DeleteResponse>;
   /**
    * Changes the expiration time of a key without changing its value. A touch of a CRDT requires a quorum in every
-   * region that has copies of the bucket, even at a weaker consistency level.
+   * region that has copies of the bucket, even at a weaker consistency level. Outside of linearizable buckets, a touch
+   * in a value's last second, or in the last quarter of a shorter TTL, waits for the expiry and isn't applied.
    */
   touch(request: DeepPartial<TouchRequest>, options?: CallOptions & CallOptionsExt): Promise<TouchResponse>;
   /**

@@ -520,8 +520,8 @@ export const ErrorReason = {
    */
   ERROR_REASON_RESUME_INVALID: 29,
   /**
-   * ERROR_REASON_REQUEST_FORGOTTEN - A retried write was not executed, because Kindred can't tell whether an earlier attempt was applied. Read the key
-   * to check its state. Code: `ABORTED`.
+   * ERROR_REASON_REQUEST_FORGOTTEN - A retried write was not executed. Other writes have changed the key since the first attempt, and Kindred can no
+   * longer tell whether that attempt was applied. Read the key to check its state. Code: `ABORTED`.
    */
   ERROR_REASON_REQUEST_FORGOTTEN: 30,
   /**
@@ -1036,19 +1036,20 @@ export interface WriteOptions {
   /** How durably the replicas must store the write. Default: `Bucket.default_durability`. */
   durability: Durability;
   /**
-   * A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. Kindred
-   * remembers it for at least 10 minutes, and returns the original result instead of applying the write again. If you
-   * reuse the ID for a different value or TTL, the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default:
-   * empty, in which case every call is a new write.
+   * A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write, so that Kindred
+   * can recognize the retry instead of applying it again. At `QUORUM` or above, and in a linearizable bucket, an ID
+   * takes effect at most once within 10 minutes. A later retry may count as a new write, and can then overwrite a newer
+   * value, unless it has a context. If you reuse the ID for a different value or TTL, the call fails with
+   * `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty, in which case every call is a new write.
    */
   requestId: Uint8Array;
   /**
-   * Whether an earlier attempt with the same `request_id` may have been applied. Set it to true after an unknown
-   * outcome, and if you can't tell, as with an ID that you have saved. If Kindred can't tell whether such an attempt
-   * was applied, the call fails with `ABORTED` (`REQUEST_FORGOTTEN`). See also `UpdateRequest.options`.
+   * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry any
+   * write. If Kindred can't tell whether an earlier attempt was applied, a marked retry fails with `ABORTED`
+   * (`REQUEST_FORGOTTEN`), whereas an unmarked one is executed. See also `UpdateRequest.options`.
    *
-   * An explicit false declares that no earlier attempt can take effect, which saves a round trip between replicas in a
-   * last-write-wins bucket. Default: unset, in which case a write without `start_by_micros` may be a retry.
+   * Set it to false on a first attempt. If it is unset, and the write has an ID but no start deadline, a put or delete
+   * in a last-write-wins bucket first asks the other replicas, which takes one more round trip.
    */
   retry?:
     | boolean
