@@ -150,7 +150,7 @@ test('a gap survives a restart, and ends after the retry window', async () => {
   expect([store.hasGap, await keys()]).toEqual([false, []]);
 });
 
-test("adopts another store's recent entries once, in pages", async () => {
+test("adopts another store's recent entries once, and doesn't chase new ones", async () => {
   const [from, to] = [newDisk(), newDisk()];
   const [source, target] = [await from.open(), await to.open()];
   await from.add(source, 9_999);
@@ -162,6 +162,8 @@ test("adopts another store's recent entries once, in pages", async () => {
     const page = await source.page(after);
     await target.adopt(page.entries);
     after = page.next;
+    from.running.ms++;
+    await from.add(source, 10_000, 15_000);
   } while (after.length > 0);
   const store = await to.open();
   expect([1, 6_000, 9_999].map((number) => store.find(recordKey, idOf(number)).length)).toEqual([1, 1, 0]);

@@ -164,15 +164,22 @@ export class AttemptStore implements AttemptLog {
   async page(after: Uint8Array): Promise<{ entries: Uint8Array; next: Uint8Array; hasGap: boolean }> {
     const { engine, commit, running } = this.#deps;
     await commit.written();
-    const from = compareBytes(after, allSegments.from) > 0 ? successorOf(after) : allSegments.from;
+    // A position starts with the time of the first page. The listing ends there, because it might never catch up with new packs.
+    const untilMs = after.length >= timeBytes ? viewOf(after).getFloat64(0) : running.now();
+    const last = after.subarray(timeBytes);
+    const from = compareBytes(last, allSegments.from) > 0 ? successorOf(last) : allSegments.from;
     const packs: Uint8Array[] = [];
     let next: Uint8Array = new Uint8Array(0);
     let count = 0;
     for await (const [key, value] of engine.entries({ from, to: allSegments.to, limit: pagePacks })) {
-      if (++count === pagePacks) next = key;
+      if (++count === pagePacks) {
+        next = Uint8Array.of(...new Uint8Array(timeBytes), ...key);
+        viewOf(next).setFloat64(0, untilMs);
+      }
       if (key[7] !== part.packs) continue;
       const pack = this.#open(key, value);
       if (pack === undefined) this.noteGap();
+      else if (pack.getFloat64(0) > untilMs) break;
       else if (pack.getFloat64(0) + keptMs >= running.now())
         packs.push(value.subarray(timeBytes, pack.byteLength));
     }
