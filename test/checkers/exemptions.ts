@@ -41,19 +41,6 @@ export const exemptions = {
     sentence:
       "If you lose a majority of a key's disks, you can lose acknowledged writes, and a transaction can remain partly applied.",
   },
-  'attempt-in-network': {
-    link: 'docs/guarantees.md#all-buckets',
-    sentence: "A retry can't rule out an attempt that is still in the network.",
-  },
-  'unread-retry': {
-    link: 'docs/guarantees.md#all-buckets',
-    sentence: 'With plain gRPC, some errors describe only the latest attempt.',
-  },
-  'forgotten-request': {
-    link: 'docs/reference/errors.md#the-outcome-of-a-retry',
-    sentence:
-      'A replica that has forgotten the request ID of a replaced write reports that it has no such attempt.',
-  },
   'weaker-settings': {
     link: 'docs/guarantees.md#assumptions',
     sentence: 'Weaker levels and durability modes and sloppy quorums can hide or lose writes.',

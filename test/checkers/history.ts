@@ -235,8 +235,6 @@ export interface RunHistory {
   readonly memoryLosses: readonly MemoryLoss[];
   /** The actual losses, while `despiteLosses` repeats a check without them. Only rules that count an exemption may use them. */
   readonly ignoredLosses?: readonly MemoryLoss[] | undefined;
-  /** The start time of each node's current process. Absent if unknown. */
-  readonly startedMs?: ReadonlyMap<string, number> | undefined;
   /** When the faults ended. Final reads start after this time. */
   readonly healedMs: number;
   readonly endedMs: number;

@@ -527,7 +527,6 @@ class Simulation {
     return {
       keys,
       memoryLosses: this.#cluster.faults.memoryLosses,
-      startedMs: this.#cluster.startedMs,
       healedMs: this.#healedMs,
       endedMs: this.#time.nowMs,
       omniscient: true,

@@ -324,11 +324,6 @@ export class Cluster {
     return restarts;
   }
 
-  /** The start time of each node's current process. */
-  get startedMs(): ReadonlyMap<string, number> {
-    return new Map([...this.#processes].map(([node, { startedMs }]) => [node, startedMs]));
-  }
-
   get work(): RepairWork {
     const sum = (gauge: string): number => {
       let total = 0;
