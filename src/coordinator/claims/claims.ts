@@ -6,7 +6,7 @@ import type { Timer } from '../../env/env.ts';
 import type { ClaimRequests } from '../../gen/kindred/peer/v1/peer.ts';
 import type { Peers } from '../../membership/peers.ts';
 import type { Span } from '../../observe/tracing/span.ts';
-import { isUnsupported, request } from '../../peer-link/peer-request.ts';
+import { isUnsupported, type RequestFailure, request } from '../../peer-link/peer-request.ts';
 import { tracedLink } from '../../peer-link/traced-calls.ts';
 import { grantWithoutClaims } from '../../previous-release/unclaimed-updates.ts';
 import { type ClaimTable, type Grant, grants } from '../core/claim-table.ts';
@@ -61,7 +61,10 @@ export class Claims {
     const outcome = await request(link, 'claim', claim, call);
     if (outcome.kind === 'reply')
       return grants[outcome.value.grant - 1] ?? { kind: 'failed', reason: 'lost' };
-    const found = isUnsupported(outcome) ? await grantWithoutClaims(link, claim, call) : outcome;
+    if (!isUnsupported(outcome)) return failureOf(outcome);
+    const found = await grantWithoutClaims<RequestFailure>(claim.requestIds, call.isRetry, (requestId) =>
+      request(link, 'find', { key: claim.key, requestId }, call),
+    );
     return typeof found === 'string' ? found : failureOf(found);
   }
 
