@@ -14,6 +14,7 @@ const shownBy: Readonly<Record<string, readonly string[]>> = {
   ],
   'Kindred remembers a request ID for at least 10 minutes': [
     'exception: a retry after 10 minutes is applied again if no replica has its request ID',
+    'exception: a retry of a linearizable write is applied again after a restore',
   ],
   'A majority of wrong clocks, or the only clock, looks like time passing': [
     'exception: a majority of wrong clocks decides when values expire',

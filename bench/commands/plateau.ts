@@ -40,7 +40,7 @@ const buckets = ['default', ...otherBucketTypes.map(({ name }) => name)];
 /** Each loop starts a step at most this often. */
 const stepMs = { key: 200, lock: 500, bucket: 30_000 };
 /** A busy machine may manage only this share of the steps. */
-const loadShareMin = 0.1;
+const loadShareMin = 0.5;
 const liveKeys = 100;
 const readingsMin = 6;
 const readingsMax = 60;

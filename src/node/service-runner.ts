@@ -18,6 +18,7 @@ export class ServiceRunner {
     this.#dataServices = [
       this.#watermark,
       parts.claimKeeper,
+      parts.attemptRecovery,
       parts.changeFeed,
       parts.background,
       parts.replay,

@@ -12,6 +12,7 @@ import { DiskSpace } from '../storage/data-directory/disk-space.ts';
 import { WaitingNodes } from './cluster-map/waiting-nodes.ts';
 import { UidUpgrade } from './founding/uid-upgrade.ts';
 import { copyAttempts } from './rebalance/attempt-copy.ts';
+import { AttemptRecovery, type AttemptRecoveryDependencies } from './rebalance/attempt-recovery.ts';
 import { ChangePart } from './rebalance/change-part.ts';
 import { DroppedBuckets } from './rebalance/dropped-buckets.ts';
 import type { LateWrites } from './rebalance/late-writes.ts';
@@ -22,6 +23,7 @@ import { Reconfiguration } from './reconfiguration.ts';
 export interface ReconfigurationParts {
   readonly reconfiguration: Reconfiguration;
   readonly changePart: ChangePart;
+  readonly attemptRecovery: AttemptRecovery;
   readonly waitingNodes: WaitingNodes;
   readonly uidUpgrade: UidUpgrade;
   readonly droppedBuckets: DroppedBuckets;
@@ -30,6 +32,7 @@ export interface ReconfigurationParts {
 }
 
 type Repaired = Tracking &
+  Pick<AttemptRecoveryDependencies, 'storeState'> &
   AntiEntropyParts & { readonly replay: HintReplay; readonly lateWrites: LateWrites };
 
 export function buildReconfiguration(
@@ -67,6 +70,7 @@ export function buildReconfiguration(
   return {
     reconfiguration,
     changePart,
+    attemptRecovery: new AttemptRecovery(node),
     waitingNodes,
     uidUpgrade,
     droppedBuckets,

@@ -176,6 +176,12 @@ export const testGroups: readonly TestGroup[] = [
     gate: ['src/backup/', lockFile],
   },
   {
+    name: 'crash-loop',
+    job: 'simulations',
+    paths: ['test/simulation/scenarios/crash-loop.test.ts'],
+    gate: ['src/core/causality/closed-epochs.ts', 'src/storage/stores/epoch-lease.ts'],
+  },
+  {
     name: 'scenarios',
     job: 'simulations',
     paths: [

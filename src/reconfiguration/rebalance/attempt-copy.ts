@@ -53,7 +53,7 @@ function sourcesOf({ layout }: AttemptCopyDependencies): ReadonlySet<NodeId> {
   return sources;
 }
 
-async function copyFrom(
+export async function copyFrom(
   { store, peers }: AttemptCopyDependencies,
   source: NodeId,
   signal: AbortSignal,

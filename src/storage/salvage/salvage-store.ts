@@ -7,10 +7,8 @@ import { readdirSync, realpathSync, statSync } from 'node:fs';
 import { rm, rmdir } from 'node:fs/promises';
 import { basename, dirname, join, resolve, sep } from 'node:path';
 import { ConfigError } from '../../config/config-error.ts';
-import { hasState } from '../../core/causality/record-codec.ts';
 import { type RecordName, readRecordKey } from '../../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
-import { isLinearizableRecord } from '../../core/linearizable/linearizable-record-codec.ts';
 import { yieldToEventLoop } from '../../env/async.ts';
 import { crc32 } from '../../env/crc32.ts';
 import type { Env } from '../../env/env.ts';
@@ -144,7 +142,7 @@ async function copyEntries(
   // An empty store would start as a new one, so the first write makes the copy unusable until it has its identity.
   await copy.write([putEntry('ended-clean', Uint8Array.of(0))], { sync: true });
   let batch: EngineOperation[] = [];
-  let [records, bytes, steps, hasCrdts] = [0, 0, 0, false];
+  let [records, bytes, steps] = [0, 0, 0];
   for (const entry of source(join(path, folder), (problem) => onDropped({ kind: 'part', problem }))) {
     if (bytes >= batchBytes) {
       await copy.write(batch, { sync: false });
@@ -164,12 +162,10 @@ async function copyEntries(
       bytes += key.length + value.length;
       if (key[0] !== prefix.record) continue;
       if (records++ < sampledRecords) samples.push(key);
-      hasCrdts ||= hasState(value) && !isLinearizableRecord(value);
     }
   }
   const { operations, assumed } = salvagedIdentity(identity, configured, env.random);
   if (assumed.includes('partitions')) await requirePartitions(samples, configured.partitions);
-  if (hasCrdts) batch.push(putEntry('has-crdts', Uint8Array.of(1)));
   await copy.write(batch, { sync: true });
   await copy.write(operations, { sync: true });
   return { records, assumed };

@@ -77,6 +77,8 @@ export async function openAttemptStore(deps: AttemptStoreDependencies): Promise<
 export class AttemptStore implements AttemptLog {
   /** The memory that the indexes may take. */
   bytesMax: number = Number.POSITIVE_INFINITY;
+  /** How often this process has found that recent entries are missing. */
+  gapsNoted = 0;
   readonly #deps: AttemptStoreDependencies;
   /** Oldest first. */
   #segments: Segment[] = [];
@@ -155,6 +157,12 @@ export class AttemptStore implements AttemptLog {
     return this.#gapEndMs > 0 && this.#gapEndMs > this.#deps.running.now();
   }
 
+  /** Ends the gap. Call this after adopting the complete histories of all other replicas, unless `gapsNoted` has changed since. */
+  closeGap(): void {
+    this.#gapEndMs = 0;
+    this.#write({ kind: 'delete', key: gapKey }, false);
+  }
+
   /** Notes that the history lacks the attempts up to now. */
   noteGap(): void {
     this.#extendGap(this.#deps.running.now() + retryWindowMs);
@@ -231,10 +239,7 @@ export class AttemptStore implements AttemptLog {
       dropped.push(segment);
     }
     for (const segment of this.#ended.splice(0)) this.#storeIndex(segment);
-    if (this.#gapEndMs > 0 && !this.hasGap) {
-      this.#gapEndMs = 0;
-      this.#write({ kind: 'delete', key: gapKey }, false);
-    }
+    if (this.#gapEndMs > 0 && !this.hasGap) this.closeGap();
     if (dropped.length === 0) return;
     await commit.written();
     for (const { number } of dropped)
@@ -363,6 +368,7 @@ export class AttemptStore implements AttemptLog {
   }
 
   #extendGap(endMs: number): void {
+    if (endMs > this.#deps.running.now()) this.gapsNoted++;
     if (endMs <= Math.max(this.#gapEndMs, this.#deps.running.now())) return;
     this.#gapEndMs = endMs;
     this.#put(gapKey, endMs, new Uint8Array(0), true);

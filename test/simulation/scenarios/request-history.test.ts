@@ -145,7 +145,7 @@ test('new replicas get the history, so they recognize retries and accept new IDs
   }
 });
 
-describe('after a disk is replaced', () => {
+describe('before a new disk has copied the history', () => {
   async function replaceDisk(): Promise<SimulatedCluster> {
     const cluster = await SimulatedCluster.start({ buckets });
     await cluster.put('n1', 'written-once', 'v');
@@ -154,6 +154,7 @@ describe('after a disk is replaced', () => {
     await cluster.start('n3');
     await cluster.inSync(...keys);
     await cluster.wipe('n2');
+    cluster.hold(({ call }) => call.$case === 'readAttempts');
     await cluster.start('n2');
     await cluster.inSync(...keys, 'written-once');
     await cluster.advance(30_000);
@@ -171,5 +172,38 @@ describe('after a disk is replaced', () => {
     await cluster.start('n1');
     await expectReplay(cluster, 'n3', retry);
     await cluster.put('n3', 'k', 'last', ownId(3));
+  });
+});
+
+describe('a new disk copies the history of its peers', () => {
+  const add = (cluster: SimulatedCluster, how: object = {}) =>
+    cluster.node('n1').keyValue.update({ key: keyOf('counter'), changes: increment(), ...how });
+
+  async function replaceDisks(...ids: string[]): Promise<SimulatedCluster> {
+    const cluster = await SimulatedCluster.start({ buckets });
+    await putAndReplace(cluster);
+    await add(cluster, unmarked);
+    await Promise.all(names(80).map((_, byte) => add(cluster, ownId(byte + 10))));
+    for (const id of ids) {
+      await cluster.wipe(id);
+      await cluster.start(id);
+      const { storeState, store } = cluster.node(id).server.parts;
+      await cluster.until(
+        () => storeState.isComplete && store.attempts.gapsNoted > 0 && !store.attempts.hasGap,
+      );
+    }
+    return cluster;
+  }
+
+  test("so a write with its caller's own ID succeeds while another node is down", async () => {
+    const cluster = await replaceDisks('n3');
+    await cluster.stop('n2');
+    await expect(cluster.put('n1', 'k', 'next', ownId(2))).resolves.toBeDefined();
+    await expect(add(cluster, ownId(3))).resolves.toMatchObject({ value: { count: '82' } });
+  });
+
+  test('so an unmarked retry counts once after all disks were replaced one by one', async () => {
+    const cluster = await replaceDisks('n1', 'n2', 'n3');
+    await expect(add(cluster, unmarked)).resolves.toMatchObject({ value: { count: '81' } });
   });
 });
