@@ -63,7 +63,9 @@ function problemOf(outcome: Outcome): string[] {
     case 'passed':
       return expected === undefined ? [] : [`PASSED ${name}, although it is listed as a difference`];
     case 'failed':
-      return expected?.test(stripVTControlCharacters(outcome.failure)) ? [] : [`BREAK ${name}\n${outcome.failure}`];
+      return expected?.test(stripVTControlCharacters(outcome.failure))
+        ? []
+        : [`BREAK ${name}\n${outcome.failure}`];
   }
 }
 

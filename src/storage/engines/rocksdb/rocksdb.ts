@@ -387,7 +387,11 @@ class RocksEngine implements StorageEngine {
       try {
         await this.#log.close();
       } finally {
-        await this.#recorder.close().finally(() => this.#closeDatabase());
+        try {
+          await this.#recorder.close();
+        } finally {
+          await this.#closeDatabase();
+        }
       }
     } catch (cause) {
       throw rocksError(cause, 'closing', this.#folder);
