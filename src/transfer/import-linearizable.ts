@@ -70,7 +70,7 @@ async function putValue(
     key: splitRecordKey(asked.recordKey),
     value,
     condition: { test: { $case: 'absent', value: true } },
-    // The key has no value, so `keepExpiry` means no expiration. Omitting the expiry would apply the bucket's default TTL.
+    // The key has no value, so in a transfer, `keepExpiry` means no expiration on every leader.
     expiry:
       expiresAt === undefined
         ? { $case: 'keepExpiry', value: true }
