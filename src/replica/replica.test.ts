@@ -303,7 +303,7 @@ test('a replica opens a new epoch when it receives its own lost writes', async (
 });
 
 /** An update that almost fills the record's size limit. */
-const filling = updateOf(1, { path: [], type: 'assign', change: new Uint8Array(65_426) }, set(['a', 'b']));
+const filling = updateOf(1, { path: [], type: 'assign', change: new Uint8Array(65_418) }, set(['a', 'b']));
 
 test('a value at the size limit can still shrink', async () => {
   const store = await openReplica();

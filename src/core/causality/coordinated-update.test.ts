@@ -171,8 +171,10 @@ test.for(['siblings', 'last-write-wins'] as const)(
       expect(deleteAfter([flag], flag)).toBe('write: true deletion');
       expect(deleteAfter([count(7n)], count(2n))).toBe('conflict: 9');
       expect(deleteAfter([monday, tuesday], tuesday, tuesday, tuesday)).toBe('conflict: 7 8');
-      // This counter is a new one, but it looks the same if an increment was concurrent with the removal.
-      expect(deleteAfter([monday, tuesday], remove('tuesday'), tuesday)).toBe('conflict: 7 2');
+      // This counter is a new one, but with the same writer, it looks like an increment that was concurrent with the removal.
+      expect(deleteAfter([monday, tuesday], remove('tuesday'), tuesday)).toBe(
+        isOtherReplica ? 'write: 2 deletion' : 'conflict: 7 2',
+      );
       // This delete would remove nothing.
       expect(deleteAfter([monday], remove('monday'), monday)).toBe('conflict: 7');
     }

@@ -1,4 +1,4 @@
-/** Decompresses a block of a table, which is its original length as a varint, followed by LZ4 sequences. Format: lz4 doc/lz4_Block_format.md. */
+/** Decompresses a block of a table, which is its original length as a varint, followed by LZ4 sequences. See the LZ4 Block Format Description. */
 
 import { Reader } from './leveldb-log.ts';
 

@@ -1,4 +1,4 @@
-/** The 64-bit XXH3 hash with the default secret, which RocksDB uses for the checksums of its tables. Specification: xxHash doc/xxhash_spec.md. */
+/** The 64-bit XXH3 hash with the default secret, which RocksDB uses for the checksums of its tables. See the xxHash specification. */
 
 const secret = Buffer.from(
   'b8fe6c3923a44bbe7c01812cf721ad1cded46de9839097db7240a4a4b7b3671fcb79e64eccc0e578825ad07dccff7221b8084674f743248ee03590e6813a264c' +
