@@ -1,4 +1,4 @@
-/** Answers what this replica knows about a key's write attempts, from its record and its request history. */
+/** Reports what this replica knows about a key's write attempts, from its record and its request history. */
 
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { hasUnlistedWrites, type RequestHistory } from '../core/causality/request-history.ts';

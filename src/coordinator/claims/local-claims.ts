@@ -1,4 +1,4 @@
-/** Answers claims on request IDs for this node's replica, from its claims and its request history. */
+/** Responds to claims on request IDs for this node's replica, from its claims and its request history. */
 
 import { MalformedError } from '../../core/binary.ts';
 import { copyBytes } from '../../core/byte-slab.ts';

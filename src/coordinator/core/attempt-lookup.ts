@@ -30,7 +30,7 @@ export function isForgotten(groups: readonly ResponseGroup[], responses: LookupR
  *
  * - `replaced`: a majority had the attempt before that version, so the version's write can't have finished before this one began.
  * - `outranked`: no majority had the attempt first, so no reader has seen it. It must get a later timestamp.
- * - `unknown`: the answer depends on a replica that didn't respond.
+ * - `unknown`: the result depends on a replica that didn't respond.
  */
 export function rankOfAttempt(
   groups: readonly ResponseGroup[],
