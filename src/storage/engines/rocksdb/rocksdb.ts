@@ -19,7 +19,7 @@ import { makeDirectory } from '../../data-directory/make-directory.ts';
 import {
   type DirectoryMark,
   defaultMemory,
-  EngineError,
+  type EngineError,
   type EngineOperation,
   type EngineOptions,
   type EntryBlock,
@@ -29,7 +29,7 @@ import {
 } from '../../engine.ts';
 import { measureShare } from '../../shared-disk.ts';
 import { type LargeValueOptions, withLargeValues } from '../../value-files/large-value-engine.ts';
-import { corruptError, engineError, FailStop, withoutPath } from '../engine-failure.ts';
+import { FailStop } from '../engine-failure.ts';
 import { BatchedReads, pooledCompaction } from '../pooled-read.ts';
 import { FrontLog } from './front-log.ts';
 import { blobBytesMin, isLargeValue } from './large-values.ts';
@@ -37,6 +37,7 @@ import { DiskLogFile } from './log-file.ts';
 import { pageBytes } from './log-pages.ts';
 import { ManifestRenewal } from './manifest-renewal.ts';
 import { FieldReader } from './packed-fields.ts';
+import { rocksError } from './rocks-error.ts';
 import { boundOf, type DatabaseSettings, isInMemory, openDatabase } from './rocksdb-binding.ts';
 import { checkRocksFiles } from './rocksdb-check.ts';
 import { frontLogName, logFormat } from './rocksdb-files.ts';
@@ -442,16 +443,4 @@ function blocksOf({ fields, ranges }: Page): readonly EntryBlock[] {
     blocks.at(-1)?.entries.push([reader.take(), reader.take()]);
   }
   return blocks;
-}
-
-/** RocksDB reports a missing table as an I/O error, and some I/O errors at startup as corruption. */
-function rocksError(cause: unknown, doing: string, folder: string): EngineError {
-  if (cause instanceof EngineError) return cause;
-  const text = (cause as Error).message;
-  const words = withoutPath(text, folder);
-  const isIoError = words.includes('IO error');
-  if (isIoError ? /\.sst: No such file/.test(words) : /corrupt/i.test(words))
-    return corruptError(folder, text);
-  const error = engineError(cause, doing, folder);
-  return error.code === 'damaged' ? engineError(cause, doing, folder, 'io-error') : error;
 }
