@@ -24,7 +24,7 @@ import { IdentityError } from '../stores/identity-format.ts';
 import { openValue } from '../value-envelope.ts';
 import { btreeSource } from './btree-source.ts';
 import { rocksDbSource } from './rocksdb-source.ts';
-import type { FoundEntry } from './salvage-source.ts';
+import type { FoundEntry, SalvageSource } from './salvage-source.ts';
 import { type ConfiguredIdentity, type SalvagedIdentity, salvagedIdentity } from './salvaged-identity.ts';
 
 export type Dropped =
@@ -136,7 +136,8 @@ async function copyEntries(
   options: SalvageOptions,
 ): Promise<Salvage> {
   const { path, signal, onDropped, configured } = options;
-  const [source, folder] = copy.kind === 'lsm' ? [rocksDbSource, 'rocksdb'] : [btreeSource, 'btree'];
+  const [source, folder]: [SalvageSource, string] =
+    copy.kind === 'lsm' ? [rocksDbSource, 'rocksdb'] : [btreeSource, 'btree'];
   const identity: FoundEntry[] = [];
   const samples: Uint8Array[] = [];
   // An empty store would start as a new one, so the first write makes the copy unusable until it has its identity.
