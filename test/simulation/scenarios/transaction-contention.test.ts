@@ -87,8 +87,8 @@ function keyLedBy(id: string): string {
 
 test('too many callers commit as much as one, and the rest are rejected early as not applied', async () => {
   await start({ settings: shortTimeout });
-  const alone = await run(1, 2, 800);
-  const { total, failures } = await run(600, 2, 800);
+  const alone = await run(1, 2, 2_000);
+  const { total, failures } = await run(600, 2, 2_000);
   expect(total).toBeGreaterThanOrEqual(alone.total);
   for (const { error } of failures)
     expect(error).toMatchObject({
