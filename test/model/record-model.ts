@@ -245,6 +245,8 @@ class RecordRun {
       causality,
       // A delete has no expiry in the API. With one, its tombstone would stand for a reclaimed value.
       expiry: value === undefined ? { kind: 'never' } : expiry,
+      // As in a library's update. Without it, a put that keeps the expiry conflicts with a concurrent delete.
+      inheritsExpiry: value !== undefined && expiry.kind === 'keep',
       requestId: random.percent(60) ? requestIds[this.#idOf(number, value)] : undefined,
     };
     const request: Request = { number, intent, past };
