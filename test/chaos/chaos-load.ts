@@ -67,6 +67,7 @@ export class ChaosLoad {
   /** The IDs of all current and former members. */
   readonly #members = new Set<string>();
   readonly #recorder = new HistoryRecorder({ clock: this.#env.clock, clusterId });
+  #upgradedMs: number | undefined;
   readonly #memoryLosses: MemoryLoss[] = [];
   /** Invalid responses that made a client give up. */
   readonly #senseless: string[] = [];
@@ -148,6 +149,11 @@ export class ChaosLoad {
     return this.stop();
   }
 
+  /** Records that no node runs the previous release anymore. */
+  upgraded(): void {
+    this.#upgradedMs = this.#nowMs();
+  }
+
   /** Records that a node lost power, along with any writes that it had not fsynced. */
   lostUnsynced(node: RealNode): void {
     for (const { id } of node.members)
@@ -178,7 +184,7 @@ export class ChaosLoad {
       other.push(`${bucket}/${key} cannot be read at ALL through ${node}`);
     const resting = await this.#nodesAtRest();
     const run: RunHistory = {
-      keys: await this.#keyHistories(other),
+      keys: (await this.#keyHistories(other)).map((key) => ({ ...key, upgradedMs: this.#upgradedMs })),
       memoryLosses: this.#memoryLosses,
       healedMs,
       endedMs: this.#nowMs(),

@@ -169,7 +169,7 @@ function failureProblem(
   const known = rows.get(failed * 100 + why) ?? (failed === code.aborted ? repeated.get(why) : undefined);
   if (known === undefined)
     return `failed with code ${failed} for reason ${why}, which docs/reference/errors.md does not list`;
-  if (!outcomesOf(known, attempt).includes(outcome)) {
+  if (!outcomesOf(known, attempt, key).includes(outcome)) {
     const said = outcome === 'read' ? 'on a read' : `with the outcome ${outcome}`;
     return `failed with code ${failed} for reason ${why} ${said}, which docs/reference/errors.md does not allow`;
   }
@@ -177,11 +177,17 @@ function failureProblem(
 }
 
 /** A marked retry keeps its code and reason, but it is `not-applied` only if every attempt must fail in the same way. */
-function outcomesOf({ code: failed, reason: why, outcomes }: Row, attempt: Attempt): readonly Outcome[] {
+function outcomesOf(
+  { code: failed, reason: why, outcomes }: Row,
+  attempt: Attempt,
+  { upgradedMs = 0 }: KeyHistory,
+): readonly Outcome[] {
   const isRetry = attempt.kind === 'write' && attempt.isRetry === true && attempt.requestId !== undefined;
   if (!isRetry) return outcomes;
   // Only the error's field says whether the request is too large, or the key's record.
   if (why === reason.tooLarge) return ['not-applied', 'unknown'];
+  // The previous release asks all replicas for an earlier attempt instead. `not-applied-never-read` checks what it concludes.
+  if (failed === code.failedPrecondition && attempt.invokedMs < upgradedMs) return ['not-applied', 'unknown'];
   return failed === code.invalidArgument || failed === code.notFound ? outcomes : ['unknown'];
 }
 

@@ -228,6 +228,8 @@ export interface KeyHistory {
   readonly replicas: readonly ReplicaState[];
   /** Records that may have been collected. Absent if the grace period is longer than the run. */
   readonly mortal?: readonly MortalRecord[] | undefined;
+  /** Until this time, a node of the previous release may have responded. */
+  readonly upgradedMs?: number | undefined;
 }
 
 export interface RunHistory {

@@ -90,6 +90,7 @@ async function upgradeFrom(founder: Release, options: CampaignOptions): Promise<
   await replaceAll(cluster, previous, nodes - 1, options);
   await load.startRound(3);
   await replaceAll(cluster, root, nodes, options);
+  load.upgraded();
   for (const node of cluster.nodes) await node.logged(`${adoption} ${newestFormat}`);
 
   const first = cluster.node(0);
