@@ -44,6 +44,7 @@ type Lookup = Pick<StorageEngine, 'get'>;
 /** A store whose tables are no larger than this is verified in full before it opens. */
 const startupTableBytes = 16 * 2 ** 20;
 const entriesPerYield = 4_096;
+const keptLogsPrefix = 'corrupt-logs.';
 
 const minimalOptions = `[Version]
 rocksdb_version=11.13.2
@@ -182,7 +183,11 @@ function resolving(folder: string, base: Lookup): Lookup {
 async function isLiveCopy(path: string, store: Lookup): Promise<boolean> {
   const mark = readEntry(store, 'mark');
   if (mark === undefined || readEntry(store, 'ended-clean')?.[0] === 1) return false;
-  return !(await readDirectoryMark(path)).found.includes(Buffer.from(mark).toString());
+  const { found } = await readDirectoryMark(path);
+  // A rollback has invalidated the markers itself, and its peers repair the records whose value files are gone.
+  if (found.length === 0 && (await readdir(path)).some((name) => name.startsWith(keptLogsPrefix)))
+    return false;
+  return !found.includes(Buffer.from(mark).toString());
 }
 
 /** A copy can lack the newest values, or a file that was collected during the copy. Only a scan of all pointers finds both. */
@@ -208,7 +213,7 @@ async function checkValueFiles(
 
 /** Copies files into a new folder of the data directory, and returns its path. */
 async function keepCopies(path: string, folder: string, names: readonly string[]): Promise<string> {
-  const copy = await mkdtemp(join(path, 'corrupt-logs.'));
+  const copy = await mkdtemp(join(path, keptLogsPrefix));
   try {
     for (const name of names) await copyFile(join(folder, name), join(copy, name));
     await syncTree(copy);
