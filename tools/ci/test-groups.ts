@@ -44,6 +44,12 @@ export const testGroups: readonly TestGroup[] = [
     gate: [lockFile],
   },
   {
+    name: 'damaged-files',
+    job: 'durability',
+    paths: ['test/acceptance/damaged-files.test.ts'],
+    gate: ['src/storage/salvage/'],
+  },
+  {
     name: 'earlier-releases',
     job: 'durability',
     paths: [
