@@ -96,7 +96,7 @@ test('a new cluster has every feature after a restart during which a member stay
 
 test('a member that is down delays the newest format, but no feature', async () => {
   await start(releaseWith(baseFormat), ...cluster.ids);
-  // The new stores have to sync with each other once, or two of them are no quorum.
+  // The new stores must sync with each other once before two of them form a quorum.
   await cluster.advance(5_000);
   await cluster.stop(...cluster.ids);
   await start(thisRelease, 'n1', 'n2');
