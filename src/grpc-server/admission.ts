@@ -37,6 +37,8 @@ const headroomBytesMax = 32 * 1024 * 1024;
 const behindShare = 1 / 16;
 /** The number of responses in the moving average of the response size. */
 const responsesRemembered = 16;
+/** All pipelines together start at most this many reads before the tick ends and `expectedResponseBytes` can catch up. */
+const burstReadsMax = 256;
 
 export class Admission {
   /** Limits the extra flow control window that high-latency clients are given for sending requests. */
@@ -54,6 +56,7 @@ export class Admission {
   #backlogBytes = 0;
   readonly #headroomBytes: number;
   #expectedResponseBytes = 0;
+  #burstReads = 0;
   /** The size of the buffers that have been dropped since the last collection for them. */
   #discardedBytes = 0;
   #full: () => void = () => {};
@@ -143,6 +146,17 @@ export class Admission {
     }
     this.#requests++;
     this.#bytes += bytes;
+    return true;
+  }
+
+  /** Like `enter`, for a pipelined read. If this returns false, wait with `onRoom`. */
+  enterRead(bytes: number, connection?: object): boolean {
+    if (this.#burstReads === burstReadsMax || !this.enter(bytes, connection)) return false;
+    if (++this.#burstReads === burstReadsMax)
+      this.#env.timers.endOfTick(() => {
+        this.#burstReads = 0;
+        this.#wake();
+      });
     return true;
   }
 
