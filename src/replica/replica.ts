@@ -467,7 +467,8 @@ export class Replica {
 }
 
 const absent: CurrentRecord = { kind: 'absent' };
-const fsynced = { sync: true } as const;
+/** A durable epoch outlives a torn log, so the loss of its writes must never pass for one. */
+const fsynced = { sync: true, isRecorded: true } as const;
 /** A rewind has no other reason for a conflict. */
 const passedDryRun = {
   outcome: { kind: 'rejected', why: 'conflict', record: undefined },
