@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest';
 import type { RememberedAttempt } from '../../core/causality/request-history.ts';
-import { replicaId } from '../../core/identity.ts';
+import { partitionId, replicaId } from '../../core/identity.ts';
 import { retryWindowMs } from '../../core/linearizable/request-history.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { systemEnv } from '../../env/system-env.ts';
@@ -8,6 +8,7 @@ import { hashRequest } from '../core/attempt-index.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
 import { openMemoryEngine } from '../engines/memory.ts';
 import { type AttemptStore, openAttemptStore } from './attempt-store.ts';
+import { openRequestStore } from './request-store.ts';
 
 const recordKey = Buffer.from('default\0k');
 const idOf = (number: number): Uint8Array => new Uint8Array(Uint32Array.of(number, 0, 0, 0).buffer);
@@ -39,10 +40,10 @@ function newDisk() {
   const keys = async (): Promise<Uint8Array[]> => {
     await commit.flush();
     const found: Uint8Array[] = [];
-    for await (const [key] of engine.entries({ from: Buffer.of(12), to: Buffer.of(13) })) found.push(key);
+    for await (const [key] of engine.entries({ from: Buffer.of(9), to: Buffer.of(10) })) found.push(key);
     return found;
   };
-  return { engine, running, open, add, keys };
+  return { engine, commit, running, open, add, keys };
 }
 
 test('the hash of a request never changes', () => {
@@ -85,8 +86,8 @@ test('finds every entry after a restart, and reads only the indexes of large seg
   await open();
   entries.mockClear();
   const reopened = await open();
-  const packScans = entries.mock.calls.filter(([{ from }]) => from[7] === 1);
-  expect(packScans.map(([{ from }]) => from[6])).toEqual([8, 11, 14]);
+  const packScans = entries.mock.calls.filter(([{ from }]) => from[12] === 1);
+  expect(packScans.map(([{ from }]) => from[11])).toEqual([8, 11, 14]);
   expect(knows(reopened, 70_000)).toBe(true);
 });
 
@@ -137,6 +138,29 @@ test.for(['corrupt', 'missing'])('a %s pack is a gap', async (damage) => {
   await engine.write([{ kind: 'delete', key: (await keys())[0] as Uint8Array }], { sync: true });
   const reopened = await open();
   expect([knows(reopened, 2), reopened.hasGap]).toEqual([true, true]);
+});
+
+test('shares its keyspace with the history of linearizable keys, whose cleanup leaves it alone', async () => {
+  const { engine, commit, running, open, add, keys } = newDisk();
+  const store = await open();
+  await add(store, 1, 100);
+  store.noteGap();
+  const own = await keys();
+  // The previous release reads a partition from bytes 6 to 9 of every key.
+  expect(own.filter(({ length }) => length < 10)).toEqual([]);
+
+  const requests = await openRequestStore({ engine, commit, crc32, running });
+  const evicted = [{ id: new Uint8Array(8), body: 0, stamp: 1 }];
+  requests.add({ recordKey, partition: partitionId(0) }, { evicted, gap: undefined });
+  for (let generation = 0; generation < 2; generation++) {
+    await commit.flush();
+    running.ms += retryWindowMs + 1;
+    requests.trim((error) => expect.unreachable(String(error)));
+  }
+  await requests.forget(() => true);
+  await requests.close();
+  expect((await keys()).filter(({ length }) => length > 1)).toEqual(own);
+  expect(knows(await open(), 100)).toBe(true);
 });
 
 test('a gap survives a restart, and ends after the retry window', async () => {

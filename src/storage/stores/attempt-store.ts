@@ -3,11 +3,12 @@
  * batch share an engine key, so they add no fsync and almost no work for the engine. The log consists of *segments*. Each has an
  * index in memory (core/attempt-index.ts), and is deleted as a whole.
  *
- * The layout must not change. Times are doubles, and are measured in the store's running time.
+ * The layout must not change. Times are doubles, and are measured in the store's running time. Every key starts with 0x09 and five
+ * zeros. To request-store.ts, which shares that keyspace, this is the first generation of a bucket without a name.
  *
- *   0x0c, 0                                                          -> the time at which the history's gap ends
- *   0x0c, 1, segment (4 bytes), index bits (1), 0, piece (4 bytes)   -> the time of the segment's last entry, and a piece of its index
- *   0x0c, 1, segment (4 bytes), index bits (1), 1, pack (4 bytes)    -> the time at which the pack was written, and its entries
+ *   0 (4 bytes)                                                -> the time at which the history's gap ends
+ *   1, segment (4 bytes), index bits (1), 0, piece (4 bytes)   -> the time of the segment's last entry, and a piece of its index
+ *   1, segment (4 bytes), index bits (1), 1, pack (4 bytes)    -> the time at which the pack was written, and its entries
  *
  * A stored index only saves the next start from reading the packs.
  */
@@ -45,9 +46,11 @@ interface Segment {
   packs: number;
 }
 
-const prefix = 0x0c;
-const gapKey = Uint8Array.of(prefix, 0);
-const allSegments = { from: Uint8Array.of(prefix, 1), to: Uint8Array.of(prefix + 1) };
+const prefix = [0x09, 0, 0, 0, 0, 0];
+const gapKey = Uint8Array.of(...prefix, 0, 0, 0, 0);
+const allSegments = { from: Uint8Array.of(...prefix, 1), to: Uint8Array.of(...prefix, 2) };
+/** The offsets in a segment's keys. */
+const field = { segment: 7, bits: 11, part: 12, number: 13, end: 17 } as const;
 const part = { index: 0, packs: 1 } as const;
 const timeBytes = 8;
 /** Values of this size stay in the engine's tables, and in one page of a B-tree. */
@@ -184,7 +187,7 @@ export class AttemptStore implements AttemptLog {
         next = Uint8Array.of(...new Uint8Array(timeBytes), ...key);
         viewOf(next).setFloat64(0, untilMs);
       }
-      if (key[7] !== part.packs) continue;
+      if (key[field.part] !== part.packs) continue;
       const pack = this.#open(key, value);
       if (pack === undefined) this.noteGap();
       else if (pack.getFloat64(0) > untilMs) break;
@@ -257,7 +260,7 @@ export class AttemptStore implements AttemptLog {
       let first: DataView | undefined;
       for await (const [key] of engine.entries({ ...rest, keysOnly: true })) first = viewOf(key);
       if (first === undefined) return;
-      const [number, bits] = [first.getUint32(2), Math.min(first.getUint8(6), slotBits.max)];
+      const [number, bits] = [first.getUint32(field.segment), Math.min(first.getUint8(field.bits), slotBits.max)];
       const segment = (await this.#loadIndex(number, bits)) ?? (await this.#loadPacks(number, bits));
       this.#segments.push(segment);
       this.#nextNumber = number + 1;
@@ -402,7 +405,7 @@ function viewOf(bytes: Uint8Array, length = bytes.length): DataView {
 function keyOf(number: number, length: number): Uint8Array {
   const key = allocateBytes(length);
   key.set(allSegments.from);
-  setNumber(key, 2, number);
+  setNumber(key, field.segment, number);
   return key;
 }
 
@@ -411,19 +414,19 @@ function setNumber(key: Uint8Array, at: number, number: number): void {
 }
 
 function segmentKey(number: number): Uint8Array {
-  return keyOf(number, 6);
+  return keyOf(number, field.bits);
 }
 
 function partKey(segment: Segment, kind: number, number: number): Uint8Array {
-  const key = keyOf(segment.number, 12);
-  key[6] = segment.slotBits;
-  key[7] = kind;
-  setNumber(key, 8, number);
+  const key = keyOf(segment.number, field.end);
+  key[field.bits] = segment.slotBits;
+  key[field.part] = kind;
+  setNumber(key, field.number, number);
   return key;
 }
 
 function numberIn(key: Uint8Array): number {
-  return viewOf(key).getUint32(8);
+  return viewOf(key).getUint32(field.number);
 }
 
 function rangeOf(segment: Segment, kind: number): { from: Uint8Array; to: Uint8Array } {

@@ -9,7 +9,7 @@
  *   0x09, generation (4 bytes), key, ID hash -> the request's body checksum, version number and optional `keptAt`
  *
  * Numbers are big-endian in engine keys and varints in values. Times are measured in the store's total
- * uptime.
+ * uptime. The keys with generation 0 and an empty bucket name hold the history of the other buckets (attempt-store.ts).
  */
 
 import { ByteReader, ByteWriter, varintLength } from '../../core/binary.ts';
@@ -46,7 +46,7 @@ interface QueuedEntry {
 
 const prefix = 0x09;
 const stateKey = Buffer.of(prefix);
-const allEntries = { from: generationKey(0), to: Uint8Array.of(prefix + 1) };
+const allEntries = { from: generationStart(0), to: Uint8Array.of(prefix + 1) };
 const bucketOffset = 5;
 const noId = new Uint8Array(0);
 /** The maximum number of gaps per key. If a key has more, two of them are merged. */
@@ -96,7 +96,7 @@ export class RequestStore {
     const nowMs = this.#deps.running.now();
     if (this.#written < this.#generation - 1) this.#startedMs = nowMs;
     if (nowMs - this.#startedMs <= retryWindowMs) return;
-    const old = { from: allEntries.from, to: generationKey(this.#generation) };
+    const old = { from: allEntries.from, to: generationStart(this.#generation) };
     this.#generation++;
     this.#startedMs = nowMs;
     this.#cleanup = this.#cleanup
@@ -340,6 +340,11 @@ function requestOf([body, stamp, keptAt]: readonly number[]): Omit<HistoryEntry,
 
 function generationKey(generation: number): Uint8Array {
   return Uint8Array.of(prefix, generation >>> 24, generation >>> 16, generation >>> 8, generation);
+}
+
+/** Returns a bound below all of a generation's entries, but above the empty bucket name. */
+function generationStart(generation: number): Uint8Array {
+  return Uint8Array.of(...generationKey(generation), 1);
 }
 
 function entryKey(generation: number, { recordKey, partition }: Place, id: Uint8Array): Buffer {
