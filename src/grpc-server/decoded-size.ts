@@ -22,6 +22,8 @@ export interface DecodedSize {
   readonly excess: string | undefined;
   /** The last top-level field named `options`, as a message of its own. */
   readonly options: Uint8Array | undefined;
+  /** True if a field named `retry` is set at any depth, as in the options of a batch's item. */
+  readonly hasRetry: boolean;
 }
 
 export interface MessageShape {
@@ -70,6 +72,7 @@ export function decodedSize(shape: MessageShape, message: Uint8Array, bytesMax: 
   let isTooLong = false;
   let outermost: string | undefined;
   let options: Uint8Array | undefined;
+  let hasRetry = false;
   // The reader throws at the same errors as in the decoder, but skipping a field with its help would allocate a view.
   const skip = (wireType: WireType): void => {
     if (wireType === WireType.Varint) while (((message[reader.pos++] ?? 0) & 0x80) !== 0);
@@ -92,6 +95,7 @@ export function decodedSize(shape: MessageShape, message: Uint8Array, bytesMax: 
       if (field?.wireType === wireType) {
         bytes += field.bytes;
         if (field.isCounted && ++items > itemsMax) isTooLong = true;
+        if (field.name === 'retry' && message[reader.pos] !== 0) hasRetry = true;
         if (field.shape === undefined) skip(wireType);
         else scan(field.shape, reader.uint32() + reader.pos, depth + 1);
         if (depth === 0 && field.name === 'options') options = message.subarray(start, reader.pos);
@@ -111,7 +115,12 @@ export function decodedSize(shape: MessageShape, message: Uint8Array, bytesMax: 
   } catch {
     // The decoder reports the error.
   }
-  return { bytes, excess: bytes > bytesMax || isTooLong ? (outermost ?? 'message') : undefined, options };
+  return {
+    bytes,
+    excess: bytes > bytesMax || isTooLong ? (outermost ?? 'message') : undefined,
+    options,
+    hasRetry,
+  };
 }
 
 function readShapes(): ReadonlyMap<string, MessageShape> {

@@ -90,6 +90,16 @@ test('a full node reports an unknown outcome for a write that its caller has mar
     const failure = await failureOf(async (options) => await writeCalls(options, true)[name]?.(requestId));
     expect(failure, name).toMatchObject({ code: 8, detail: { writeOutcome: 2, safeToRetry: true } });
   }
+  for (const retry of [true, false]) {
+    const mutations = [false, retry].map(
+      (each) =>
+        ({ op: { $case: 'put', value: { key, value, options: { requestId, retry: each } } } }) as const,
+    );
+    const failure = await failureOf(async (options) => {
+      for await (const _ of clients.keyValue.batchWrite({ mutations }, options));
+    });
+    expect(failure).toMatchObject({ code: 8, detail: { writeOutcome: retry ? 2 : 1 } });
+  }
   release();
   await slow;
 });

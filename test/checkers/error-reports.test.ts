@@ -4,7 +4,7 @@ import { done, HandMadeHistory, notApplied, seen } from './hand-made-history.ts'
 import type { ReadOutcomeSeen, WriteAttempt, WriteOutcomeSeen } from './history.ts';
 
 function violations(history: HandMadeHistory): readonly string[] {
-  return errorReports(history.history()).map((violation) => violation.message);
+  return errorReports(history.history(), history.run()).map((violation) => violation.message);
 }
 
 function write(outcome: WriteOutcomeSeen, more: Partial<WriteAttempt> = {}): readonly string[] {
@@ -120,9 +120,6 @@ test('the reason must match the request', () => {
   expect(write(notApplied(9, 6))).toEqual([expect.stringContaining('CONFLICT')]);
   expect(write(notApplied(14, 4))).toEqual([expect.stringContaining('no context')]);
   expect(write(notApplied(14, 4), { context: seen('a1') })).toEqual([]);
-  expect(violations(new HandMadeHistory().delete(0, 5, undefined, { outcome: notApplied(14, 4) }))).toEqual(
-    [],
-  );
   expect(write(notApplied(3, 5))).toHaveLength(1);
   expect(write(notApplied(3, 9))).toHaveLength(1);
   expect(write(unknown(10, 25, true), { requestId: 'aa' })).toEqual([
@@ -132,6 +129,33 @@ test('the reason must match the request', () => {
   expect(read(failed(14, 4), true)).toEqual([]);
   const lastWins = new HandMadeHistory({ conflictPolicy: 'last-write-wins' });
   expect(violations(lastWins.put('v', 0, 1, undefined, { outcome: notApplied(9, 7) }))).toHaveLength(1);
+});
+
+test('only a delete that reads no quorum of its own can fail for lack of a context', () => {
+  const remove = (more: Partial<WriteAttempt>): readonly string[] =>
+    violations(new HandMadeHistory().delete(0, 5, undefined, { outcome: notApplied(14, 4), ...more }));
+  expect([remove({ level: 'one' }), remove({ level: 'any' }), remove({ sloppy: true })]).toEqual([
+    [],
+    [],
+    [],
+  ]);
+  for (const level of ['two', 'quorum', 'all'] as const)
+    expect(remove({ level })).toEqual([expect.stringContaining('CONTEXT_NOT_REACHED')]);
+});
+
+test('only a marked retry can be forgotten, and only after a loss of data', () => {
+  const forgotten = (isRetry: boolean, lostMs: number): readonly string[] => {
+    const history = new HandMadeHistory().put('v1', 0, 5, undefined, {
+      outcome: unknown(10, 30, true),
+      requestId: 'aa',
+      isRetry,
+    });
+    const run = history.run([], { memoryLosses: [{ node: 'n2', atMs: lostMs, lost: 'everything' }] });
+    return errorReports(history.history(), run).map(({ message }) => message);
+  };
+  expect(forgotten(true, 1)).toEqual([]);
+  expect(forgotten(false, 1)).toEqual([expect.stringContaining('not a marked retry')]);
+  expect(forgotten(true, 6)).toEqual([expect.stringContaining('no replica had lost data')]);
 });
 
 test('a successful write must meet its level and durability', () => {

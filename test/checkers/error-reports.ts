@@ -4,7 +4,8 @@
  * A failure must have a documented code, reason and outcome. If a gRPC library may have retried the write, it may instead be
  * ABORTED with an unknown outcome and the reason of its last attempt. UNAVAILABLE, INVALID_ARGUMENT, FAILED_PRECONDITION and
  * RESOURCE_EXHAUSTED mean that nothing was applied. DEADLINE_EXCEEDED and ABORTED mean an unknown outcome, except in a few
- * documented cases. A marked retry has an unknown outcome under any code, unless the request itself is invalid. The reason must match the request: for example, RETRY_UNSAFE requires a write without a request ID. An unknown
+ * documented cases. A marked retry has an unknown outcome under any code, unless the request itself is invalid. The reason must match the request: for example, RETRY_UNSAFE requires a write without a request ID,
+ * and REQUEST_FORGOTTEN requires a marked retry and a replica that has lost data. An unknown
  * outcome is safe to retry if and only if the write has a request ID. Codes that only the server produces must have a detail.
  * INTERNAL with a detail is always a violation.
  *
@@ -18,7 +19,7 @@
 
 import { attemptText, violationOf } from './attempt-text.ts';
 import { responsesOf } from './copies-left.ts';
-import type { Attempt, KeyHistory, ReadAttempt, Violation, WriteAttempt } from './history.ts';
+import type { Attempt, KeyHistory, ReadAttempt, RunHistory, Violation, WriteAttempt } from './history.ts';
 import type { DoneRead, DoneWrite } from './known-versions.ts';
 import { responsesNeeded } from './regional-quorums.ts';
 
@@ -116,10 +117,13 @@ const neverTheLibrary: ReadonlySet<number> = new Set([
   code.aborted,
 ]);
 
-export function errorReports(key: KeyHistory): readonly Violation[] {
+export function errorReports(key: KeyHistory, run: RunHistory): readonly Violation[] {
   const violations: Violation[] = [];
   for (const attempt of key.attempts) {
-    const problem = attempt.kind === 'write' ? writeProblem(key, attempt) : readProblem(key, attempt);
+    const problem =
+      attempt.kind === 'write'
+        ? (writeProblem(key, attempt) ?? gapProblem(key, attempt, run))
+        : readProblem(key, attempt);
     if (problem === undefined) continue;
     violations.push(
       violationOf(name, key, [attempt], attempt.returnedMs, `${attemptText(attempt)}: ${problem}`),
@@ -136,7 +140,7 @@ function writeProblem(key: KeyHistory, attempt: WriteAttempt): string | undefine
     case 'not-applied':
       return failureProblem(key, attempt, outcome.code, outcome.reason, 'not-applied');
     case 'unknown':
-      if (outcome.safeToRetry && requestId === undefined) {
+      if (outcome.safeToRetry && requestId === undefined && attempt.endedBatch !== 'resent') {
         return 'its outcome is unknown and it has no request ID, but it is marked safe to retry';
       }
       if (!outcome.safeToRetry && requestId !== undefined && outcome.reason !== undefined) {
@@ -144,6 +148,20 @@ function writeProblem(key: KeyHistory, attempt: WriteAttempt): string | undefine
       }
       return failureProblem(key, attempt, outcome.code, outcome.reason, 'unknown');
   }
+}
+
+/** No run overflows a history, and these keys aren't imported, so only a loss can leave a gap. New replicas can inherit it. */
+function gapProblem(
+  { bucket, key }: KeyHistory,
+  { outcome, returnedMs }: WriteAttempt,
+  run: RunHistory,
+): string | undefined {
+  if (outcome.kind !== 'unknown' || outcome.reason !== reason.requestForgotten) return undefined;
+  const hasCause = (run.ignoredLosses ?? run.memoryLosses).some(
+    ({ atMs, lost, keys }) =>
+      atMs <= returnedMs && (lost === 'records' || (keys?.has(`${bucket}/${key}`) ?? true)),
+  );
+  return hasCause ? undefined : 'REQUEST_FORGOTTEN, but no replica had lost data';
 }
 
 function readProblem(key: KeyHistory, attempt: ReadAttempt): string | undefined {
@@ -182,8 +200,11 @@ function outcomesOf(
   attempt: Attempt,
   { upgradedMs = 0 }: KeyHistory,
 ): readonly Outcome[] {
-  const isRetry = attempt.kind === 'write' && attempt.isRetry === true && attempt.requestId !== undefined;
-  if (!isRetry) return outcomes;
+  if (attempt.kind === 'read') return outcomes;
+  const isResent = attempt.endedBatch === 'resent';
+  if (!isResent && (attempt.isRetry !== true || attempt.requestId === undefined)) return outcomes;
+  // The previous release doesn't look at the items of a batch that it rejects.
+  if (isResent && attempt.invokedMs < upgradedMs) return ['not-applied', 'unknown'];
   // Only the error's field says whether the request is too large, or the key's record.
   if (why === reason.tooLarge) return ['not-applied', 'unknown'];
   // The previous release asks all replicas for an earlier attempt instead. `not-applied-never-read` checks what it concludes.
@@ -197,16 +218,15 @@ function misfit(key: KeyHistory, attempt: Attempt, why: number): string | undefi
     const unasked = why === reason.contextNotReached && attempt.minContext === undefined;
     return unasked ? 'CONTEXT_NOT_REACHED, but the read has no min_context' : undefined;
   }
-  const { causality, context, action, requestId } = attempt;
+  const { causality, context, action, requestId, isRetry } = attempt;
   const isTouch = action === 'touch';
-  const mustSeeAll = action === 'delete';
   switch (why) {
     case reason.keyExists:
       return causality === 'reject' ? undefined : 'KEY_EXISTS, but the write allows an existing key';
     case reason.conflict:
       return isTouch ? undefined : 'CONFLICT, but only a touch requires a single version';
     case reason.contextNotReached:
-      return isTouch || mustSeeAll || context !== undefined
+      return isTouch || (action === 'delete' && isWeak(key, attempt)) || context !== undefined
         ? undefined
         : 'CONTEXT_NOT_REACHED, but it has no context';
     case reason.contextInvalid:
@@ -214,7 +234,9 @@ function misfit(key: KeyHistory, attempt: Attempt, why: number): string | undefi
     case reason.requestIdReused:
       return requestId !== undefined ? undefined : 'REQUEST_ID_REUSED, but it has no request ID';
     case reason.requestForgotten:
-      return requestId !== undefined ? undefined : 'REQUEST_FORGOTTEN, but it has no request ID';
+      return requestId !== undefined && isRetry === true
+        ? undefined
+        : 'REQUEST_FORGOTTEN, but it is not a marked retry';
     case reason.retryUnsafe:
       return requestId === undefined ? undefined : 'RETRY_UNSAFE, but it has a request ID';
     case reason.tooManySiblings:
@@ -222,6 +244,12 @@ function misfit(key: KeyHistory, attempt: Attempt, why: number): string | undefi
     default:
       return undefined;
   }
+}
+
+/** Returns true if the write's own level doesn't make it read a quorum. A delete may need one anyway. */
+function isWeak(key: KeyHistory, { level, sloppy }: WriteAttempt): boolean {
+  const replicas = ownersMax(key);
+  return sloppy === true || 2 * responsesOf(level, replicas) <= replicas;
 }
 
 function writeReportProblem(key: KeyHistory, write: DoneWrite): string | undefined {

@@ -57,6 +57,8 @@ export interface WriteAttempt {
   readonly ttlMs: number | undefined;
   /** True if the request set `WriteOptions.retry`. */
   readonly isRetry?: boolean | undefined;
+  /** Set if the outcome is that of a whole batch. The batch is `resent` if any of its items set `retry`. */
+  readonly endedBatch?: 'new' | 'resent' | undefined;
   readonly invokedMs: number;
   /** Infinity if the client never got a response. */
   returnedMs: number;
@@ -235,7 +237,7 @@ export interface KeyHistory {
 export interface RunHistory {
   readonly keys: readonly KeyHistory[];
   readonly memoryLosses: readonly MemoryLoss[];
-  /** The actual losses, while `despiteLosses` repeats a check without them. Only rules that count an exemption may use them. */
+  /** The actual losses, while `despiteLosses` repeats a check without them. A rule may use them only to count an exemption, or to explain an error. */
   readonly ignoredLosses?: readonly MemoryLoss[] | undefined;
   /** When the faults ended. Final reads start after this time. */
   readonly healedMs: number;

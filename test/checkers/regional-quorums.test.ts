@@ -95,11 +95,9 @@ test.each([
   ['ap', 'local-quorum', 4],
   ['eu', 'each-quorum', 4],
 ] as const)('a write through %s at %s must report %d acknowledgments', (region, level, needed) => {
-  const problems = (acked: number): number =>
-    errorReports(
-      inRegions()
-        .put('v1', 0, 5, 'a1', through(region, level, acked))
-        .history(),
-    ).length;
+  const problems = (acked: number): number => {
+    const history = inRegions().put('v1', 0, 5, 'a1', through(region, level, acked));
+    return errorReports(history.history(), history.run()).length;
+  };
   expect([problems(needed), problems(needed - 1)]).toEqual([0, 1]);
 });

@@ -251,8 +251,9 @@ export class ClientCalls {
         replies[index] = this.#writeEnded(item, at(attempts, index), itemResult(status, response));
       },
     );
+    const isResent = attempts.some(({ isRetry }) => isRetry === true);
     return attempts.map((attempt, index) => {
-      if (replies[index] === undefined) markUnread(attempt);
+      if (replies[index] === undefined) Object.assign(attempt, { endedBatch: isResent ? 'resent' : 'new' });
       return replies[index] ?? this.#writeEnded(at(items, index), attempt, missing(end));
     });
   }
@@ -392,12 +393,12 @@ function itemResult<A>(status: ItemStatus | undefined, response: A | undefined):
   };
 }
 
-/** Returns the result of an item that had no response when the stream ended. */
-/** An error that ends a whole batch or pipeline describes only that call, whatever its items' options say. */
+/** An error that ends a pipeline describes only that call, whatever the options of its operations say. */
 function markUnread(attempt: WriteAttempt): void {
   Object.assign(attempt, { isRetry: false });
 }
 
+/** Returns the result of an item that had no response when the stream ended. */
 function missing(end: CallResult<undefined>): CallResult<never> {
   if (end.kind === 'failed') return end;
   return {
