@@ -14,7 +14,10 @@ const shownBy: Readonly<Record<string, readonly string[]>> = {
   ],
   'Kindred remembers a request ID for at least 10 minutes': [
     'exception: a retry after 10 minutes is applied again if no replica has its request ID',
-    'exception: a retry of a linearizable write is applied again after a restore',
+    'exception: a retry is applied again after a restore if the backup lacks its key',
+  ],
+  'A write with `retry: false` or a start deadline is a first attempt': [
+    'exception: a resent put that claims to be a first attempt is applied again by a replica that has missed it',
   ],
   'A majority of wrong clocks, or the only clock, looks like time passing': [
     'exception: a majority of wrong clocks decides when values expire',

@@ -50,7 +50,8 @@ export async function importBatch(
     const probe = probes[at];
     const digest = probe && agreedDigest(probe);
     if (probe === undefined || digest === undefined) return undefined;
-    if (digest === absentDigest)
+    // A record that hides recent writes needs another call first, so it would miss the batch.
+    if (digest === absentDigest && operation.hiddenUntil === undefined)
       return importRecord(dependencies, operation, { placed: probe.placed, clientOf: merges.clientOf });
     return digest === digestOfBytes(encodeRecord(operation.record, crc32)) ? 'contained' : undefined;
   });

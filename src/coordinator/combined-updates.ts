@@ -293,6 +293,7 @@ function areAlike(first: UpdateOperation, other: UpdateOperation): boolean {
     first.durability === other.durability &&
     first.handoff === other.handoff &&
     first.intent.isRetry === other.intent.isRetry &&
+    first.intent.mayBeRetry === other.intent.mayBeRetry &&
     (first.intent.aloneUntilMicros === undefined) === (other.intent.aloneUntilMicros === undefined) &&
     areSameStrengths(first.strength, other.strength) &&
     other.deadlineMs - first.deadlineMs <= deadlineSkewMsMax

@@ -8,7 +8,7 @@ import { decodeShownRecord } from '../core/linearizable/shown-record.ts';
 import { isReliable } from '../core/partition-state.ts';
 import type { Slowness } from '../core/slowness.ts';
 import { crc32 } from '../env/crc32.ts';
-import type { LookupResponse, LookupResponses } from './core/attempt-lookup.ts';
+import { isImported, type LookupResponse, type LookupResponses } from './core/attempt-lookup.ts';
 import { meetsGroup } from './core/read-responses.ts';
 import type { ReplicaView, WriteOutcomeResult } from './operation.ts';
 import type { FindResponse, ReplicaClient, ReplicaReadResponse } from './replica-client.ts';
@@ -70,6 +70,9 @@ export interface UnmetLookup {
 
 export type FoundWrite = WriteOutcomeResult | UnmetLookup;
 
+const notSeen = { kind: 'not-seen' } as const;
+const notSeenSinceImport = { ...notSeen, isImported: true } as const;
+
 /**
  * Looks up a write by request ID, and resolves as soon as any replica has it. The result is `not-seen` only if two conditions hold.
  * First, every replica has responded or failed, because the write may have reached only one of them. Second, enough replicas have
@@ -115,7 +118,7 @@ export async function askForWrite(
     const lacking = groups.find(
       (group) => !meetsGroup(group, countIn(group, hasResponded), countIn(group, isTrusted)),
     );
-    if (lacking === undefined) resolve(applied ?? { kind: 'not-seen' });
+    if (lacking === undefined) resolve(applied ?? (isImported(responses) ? notSeenSinceImport : notSeen));
     else if (awaited.size === 0)
       resolve(
         applied ?? { kind: 'unmet', shortfall: shortfallOf(lacking, countIn(lacking, isTrusted)), failures },

@@ -107,7 +107,8 @@ export interface ReplicaView {
 /** The result of a request ID lookup. `not-seen` can also mean that the write was applied but has since been overwritten. */
 export type WriteOutcomeResult =
   | (FoundAttempt & { readonly kind: 'applied' })
-  | { readonly kind: 'not-seen' };
+  /** With `isImported`, the write may have been applied before the key was imported. */
+  | { readonly kind: 'not-seen'; readonly isImported?: true };
 
 /** The coordinator's interface for client-facing services. All methods reject with OperationError. */
 export interface Coordination {

@@ -149,9 +149,9 @@ export class PeerReplica implements ReplicaClient {
     const responded = (outcome: CallOutcome) => {
       const reply = typedOutcome('find', outcome);
       if (reply.kind !== 'reply') return done(failureOf(reply));
-      const { found, dot, fingerprint, hasGap, outrankedAt, isOwn } = reply.value;
+      const { found, dot, fingerprint, hasGap, isImported, outrankedAt, isOwn } = reply.value;
       if (!found || dot === undefined)
-        return done(withState({ kind: 'unseen', hasGap } as const, stateIn(reply.value)));
+        return done(withState({ kind: 'unseen', hasGap, isImported } as const, stateIn(reply.value)));
       return done({
         kind: 'found',
         dot: { replica: replicaId(dot.replica), epoch: dot.epoch, counter: dot.counter },

@@ -13,8 +13,9 @@ import {
   type ResponseGroup,
 } from '../core/consistency-level.ts';
 import { OperationError, requireLevel, shortfallOf, unmetLevel } from '../core/failure.ts';
+import { mayBeRetry } from '../core/possible-retry.ts';
 import type { PeerRecords } from '../replica/core/write-outcome.ts';
-import { isForgotten, type LookupResponses, rankOfAttempt } from './core/attempt-lookup.ts';
+import { isForgotten, isImported, type LookupResponses, rankOfAttempt } from './core/attempt-lookup.ts';
 import { askForWrite } from './inspection.ts';
 import type { WriteOperation } from './operation.ts';
 import { type ReadCoordinator, readFailure } from './read-coordinator.ts';
@@ -76,8 +77,12 @@ export async function readBeforeWrite(
   if (retry === undefined || !deps.lists.isCurrent(plan.placed)) return asFirstAttempt();
   const { attempt, responses } = await findEarlierAttempt(deps, operation, plan, read, retry);
   if (attempt === undefined) {
-    // An unmarked write is nearly always a first attempt, which a gap must not stop.
-    if (need.retry !== undefined && read.isStrict && isForgotten(read.quorum, responses))
+    // An overflow leaves a gap for as long as the load lasts, so such a gap must not stop an unmarked write.
+    const hasGap = need.retry !== undefined && read.isStrict && isForgotten(read.quorum, responses);
+    if (
+      hasGap ||
+      (intent.kind === 'write' && mayBeRetry(intent.isRetry, intent.startByMicros) && isImported(responses))
+    )
       throw new OperationError({ kind: 'request-forgotten' });
     return asFirstAttempt();
   }
@@ -119,8 +124,8 @@ function unmarkedRetry(
   const { requestId, value } = intent;
   // A replica doesn't note the writes that it skips while a key has a CRDT.
   const deletesCrdt = value === undefined && merged?.state !== undefined;
-  const mayBeRetry = deletesCrdt || replica.mayBeRetry({ recordKey, partition }, requestId, found);
-  return mayBeRetry ? { requestId, mustFind: false } : undefined;
+  const mustAsk = deletesCrdt || replica.mayBeRetry({ recordKey, partition }, requestId, found);
+  return mustAsk ? { requestId, mustFind: false } : undefined;
 }
 
 /** Returns true if the retry must get a later timestamp than its first attempt. Throws OperationError if the replicas can't tell. */

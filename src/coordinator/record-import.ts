@@ -11,8 +11,16 @@ import { exceedsBounds } from '../core/causality/coordinated-write.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { encodedLength, encodeRecord } from '../core/causality/record-codec.ts';
 import { growsRecord } from '../core/causality/record-growth.ts';
-import { quorumLevelOf, type Strength } from '../core/consistency-level.ts';
-import { grouped, invalid, OperationError, requireLevel, tooFewUp, unmetLevel } from '../core/failure.ts';
+import { lackingGroup, quorumLevelOf, type Strength } from '../core/consistency-level.ts';
+import {
+  grouped,
+  invalid,
+  OperationError,
+  requireLevel,
+  shortfallOf,
+  tooFewUp,
+  unmetLevel,
+} from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { crc32 } from '../env/crc32.ts';
@@ -21,6 +29,7 @@ import { WriteCore } from './core/write-core.ts';
 import type { ReadOperation, ReadResult } from './operation.ts';
 import type { ReadRepair } from './read-repair.ts';
 import type { RelaySender } from './relay-sender.ts';
+import type { ReplicaBatches } from './replica-batches.ts';
 import {
   type CoordinatorParts,
   hintable,
@@ -39,6 +48,8 @@ export interface ImportOperation {
   readonly recordBytesMax: number;
   /** True if the bucket is below its storage quota, so the import may increase the key's size. */
   readonly mayGrow: boolean;
+  /** The time of the record's last write, if the record hides writes that may still be retried. See `needsHistory`. */
+  readonly hiddenUntil?: number | undefined;
 }
 
 /** `contained` means that the replicas already had the whole record. */
@@ -47,6 +58,7 @@ export type ImportResult = 'merged' | 'contained';
 export interface RecordImportDependencies extends CoordinatorParts {
   readonly hints: Pick<LeftHints, 'missed'>;
   readonly repairs: Pick<ReadRepair, 'later'>;
+  readonly batches?: Pick<ReplicaBatches, 'noteImport'> | undefined;
   readonly relays?: RelaySender | undefined;
   readonly read: (operation: ReadOperation) => Promise<ReadResult>;
 }
@@ -76,6 +88,7 @@ export async function importRecord(
       const merged = mergeWith(held, operation);
       if (merged === undefined) return hasSent ? 'merged' : 'contained';
       const route = known ?? { placed: lists.place(bucket.name, recordKey), clientOf };
+      if (operation.hiddenUntil !== undefined) await noteImport(dependencies, operation, route.placed);
       const replicating = replicate(dependencies, operation, route, merged);
       hasSent = true;
       if ((await replicating) === 'stored') return 'merged';
@@ -110,6 +123,39 @@ async function readHeld(
     deadlineMs,
   });
   return record;
+}
+
+/**
+ * Tells a quorum that its histories lack the record's writes. This must precede the record, because an import that finds the record
+ * on the replicas does nothing more. Rejects with OperationError.
+ */
+async function noteImport(
+  { env, lists, batches }: RecordImportDependencies,
+  { bucket, recordKey: key, hiddenUntil: changedAt = 0, deadlineMs }: ImportOperation,
+  placed: Placed,
+): Promise<void> {
+  const { groups } = requireLevel(readStrengthOf(bucket, placed), placed, 'read');
+  const up = lists.up([...placed.replicas, ...placed.learners]);
+  const options = {
+    timeoutMs: Math.max(1, deadlineMs - env.clock.monotonicMs()),
+    mapVersion: placed.mapVersion,
+  };
+  const noted = new Set<NodeId>();
+  const lacking = () => lackingGroup(groups, (node) => noted.has(node));
+  const met = Promise.withResolvers<void>();
+  const calls = up.map(async (node) => {
+    if (await batches?.noteImport(node, { key, changedAt }, options)) noted.add(node);
+    if (lacking() === undefined) met.resolve();
+  });
+  await Promise.race([met.promise, Promise.all(calls)]);
+  const group = lacking();
+  if (group !== undefined)
+    throw unmetLevel({
+      outcome: 'not-applied',
+      ...shortfallOf(group, noted.size),
+      alive: up.length,
+      failures: [],
+    });
 }
 
 /** Returns the error for a record that is too large to send to another node. */

@@ -8,7 +8,7 @@ import type { Env } from '../env/env.ts';
 import { nameOfDigest } from '../env/xxhash.ts';
 import type { CallOf, ReplyBody } from '../peer-link/peer-calls.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
-import { request } from '../peer-link/peer-request.ts';
+import { isUnsupported, request } from '../peer-link/peer-request.ts';
 import type { RecordBatchCalls } from '../replica/record-batches.ts';
 import { EngineError } from '../storage/engine.ts';
 import { absentDigest, type Digest } from './core/read-core.ts';
@@ -28,6 +28,8 @@ export interface ReplicaBatches {
   ): Promise<readonly Digest[] | undefined>;
   /** Returns true if the replica has stored all of the records. Otherwise, it may have stored any of them. */
   merge(node: NodeId, call: CallOf<'mergeRecords'>, options: BatchOptions): Promise<boolean>;
+  /** Returns true if the replica has stored the note, or has no history to store it in. */
+  noteImport(node: NodeId, call: CallOf<'noteImport'>, options: BatchOptions): Promise<boolean>;
 }
 
 export interface ReplicaBatchesDependencies {
@@ -90,6 +92,11 @@ export function replicaBatches({
       return isValid
         ? digests.map((digest) => (digest.length === 0 ? absentDigest : nameOfDigest(digest)))
         : undefined;
+    },
+    async noteImport(node, call, options) {
+      if (node === self) return (await callLocal(local.noteImport, call, options)) !== undefined;
+      const outcome = await request(linkOf(node), 'noteImport', call, options);
+      return outcome.kind === 'reply' || isUnsupported(outcome);
     },
     async merge(node, call, options) {
       if (node === self)

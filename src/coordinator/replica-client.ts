@@ -29,6 +29,7 @@ import type { CounterSeries } from '../observe/instruments.ts';
 import type { SiblingAlarm } from '../observe/sibling-alarm.ts';
 import type { CoordinatedWrite, CoordinateOptions, Queued } from '../replica/core/write-outcome.ts';
 import type { HintOutcome } from '../storage/stores/hint-store.ts';
+import type { UnseenAttempt } from './core/attempt-lookup.ts';
 import { absentDigest, type Digest } from './core/read-core.ts';
 
 export type MergeOrigin = 'write' | 'hint' | 'read-repair' | 'restore';
@@ -81,7 +82,7 @@ export type MergeResponse =
 
 export type FindResponse =
   | (FoundAttempt & { readonly kind: 'found' })
-  | (StatedResponse & { readonly kind: 'unseen'; readonly hasGap?: boolean | undefined })
+  | (StatedResponse & UnseenAttempt)
   | FailedCall;
 
 export type KeepResponse = HintOutcome | FailedCall;

@@ -223,7 +223,7 @@ const statuses: {
     reason: ErrorReason.ERROR_REASON_REQUEST_FORGOTTEN,
     outcome: 'unknown',
     message:
-      'this attempt was not applied, but an earlier one may have been. The key has been written since, and its request history is too short to tell: read the key to check',
+      'this attempt was not applied, but an earlier one may have been. The key has been restored or written since, and its request history is too short to tell: read the key to check',
   }),
   'may-be-touched': (_failure, operation) => ({
     code: status.ABORTED,

@@ -39,7 +39,7 @@ import { sleep } from '../env/async.ts';
 import type { TouchResponse } from '../gen/kindred/v1/kv.ts';
 import { expirySumOf, requestSumOf } from './expiry-sum.ts';
 import { touchLinearizable } from './linearizable/linearizable-writes.ts';
-import type { ClientOperation, OperationDependencies } from './operation.ts';
+import type { ClientOperation, OperationDependencies, OperationRun } from './operation.ts';
 import { readStateOf } from './read-response.ts';
 import { requestIdOf } from './request-options.ts';
 import { agreedMicros, expiryFromNow } from './request-time.ts';
@@ -80,7 +80,7 @@ export const touch: ClientOperation<'touch'> = {
     };
     const write = run.write(key, intent, options);
     const sum = requestSumOf(0, request.expiry);
-    const earlier = await replayedTouch(write, intent, sum, node);
+    const earlier = await replayedTouch(write, intent, sum, run);
     if (earlier !== undefined && earlier !== 'known-id') return earlier;
     const update: Omit<UpdateIntent, 'context'> = {
       kind: 'update',
@@ -197,9 +197,10 @@ async function replayedTouch(
   { bucket, recordKey, strength, deadlineMs, span }: WriteOperation,
   { requestId, condition = emptyContext, expirySum }: TouchIntent,
   sum: RequestSum,
-  { coordination, tokens, env, clusterTime, metrics, mapVersion }: OperationDependencies,
+  { node, mayBeRetry }: OperationRun<'touch'>,
 ): Promise<TouchResponse | 'known-id' | undefined> {
   if (requestId === undefined) return undefined;
+  const { coordination, tokens, env, clusterTime, metrics, mapVersion } = node;
   const nowMs = env.clock.monotonicMs();
   const read: ReadOperation = {
     bucket,
@@ -212,7 +213,10 @@ async function replayedTouch(
     span,
   };
   const found = await coordination.findWrite(read, requestId);
-  if (found.kind === 'not-seen') return undefined;
+  if (found.kind === 'not-seen') {
+    if (mayBeRetry && found.isImported) throw new OperationError({ kind: 'request-forgotten' });
+    return undefined;
+  }
   const { fingerprint = sum.body } = found;
   if (fingerprint !== touchFingerprint(expirySum) && !matchesSum(fingerprint, sum)) return 'known-id';
   // The first attempt may have reached only one replica. This read returns only after read repair has copied it to a quorum.

@@ -46,6 +46,7 @@ export const update: ClientOperation<'update'> = {
       fingerprint: sum?.body ?? 0,
       otherFingerprint: sum?.otherBody,
       isRetry: isRetry && requestId !== undefined,
+      mayBeRetry: run.mayBeRetry,
       aloneUntilMicros:
         isRetry || options?.startAfterMicros !== undefined ? undefined : options?.startByMicros,
     };

@@ -32,7 +32,8 @@ export class AttachedKeys {
   /** Returns false if the lease has ended. Throws CallFailure. */
   async store(lease: Lease): Promise<boolean> {
     const mutations = this.#puts.map((value) => ({ op: { $case: 'put', value } }) as const);
-    const request = TransactRequest.create({ mutations, lease, options: { requestId: randomBytes(16) } });
+    const options = { requestId: randomBytes(16), retry: false };
+    const request = TransactRequest.create({ mutations, lease, options });
     return (await this.#client.mutate(KeyValueServiceDefinition, 'transact', request)).applied;
   }
 

@@ -72,6 +72,7 @@ const table = {
   readDigests: { reply: 'recordDigests', background: false, needsJoined: false },
   mergeRecords: { reply: 'recordsMerged', background: false, needsJoined: false },
   readAttempts: { reply: 'attemptPage', background: true, needsJoined: false },
+  noteImport: { reply: 'importNoted', background: false, needsJoined: false, unplaced: true },
   readHistory: { reply: 'historyPage', background: true, needsJoined: false },
   // Wait until the peers have confirmed that this store wasn't rolled back, because a rollback could erase Paxos promises.
   askOwner: { reply: 'ownerAnswer', background: false, needsJoined: true },

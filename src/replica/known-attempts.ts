@@ -11,7 +11,7 @@ import type { RecordPlace } from './record-cache.ts';
 
 export interface KnownAttemptsDependencies {
   readonly requests: RequestHistory;
-  readonly gaps: Pick<AttemptStore, 'hasGap'>;
+  readonly gaps: Pick<AttemptStore, 'hasGap' | 'sync'>;
   readonly identity: { readonly replica: number };
 }
 
@@ -34,11 +34,18 @@ export class KnownAttempts {
     return found.kind === 'found' ? { ...found, stored } : found;
   }
 
+  /** See `RequestHistory.addImport`. Resolves when the entry is durable. */
+  noteImport(recordKey: Uint8Array, changedAt: number): Promise<void> {
+    const synced = this.#deps.gaps.sync();
+    this.#deps.requests.addImport(recordKey, changedAt);
+    return synced;
+  }
+
   /** Returns false if no replica that a quorum read has asked can have replaced an attempt with this ID. `found` is what it has returned. */
   mayBeRetry(key: RecordPlace, requestId: Uint8Array, found: VersionedRecord | undefined): boolean {
     const { requests, gaps } = this.#deps;
     const { recordKey, partition } = key;
-    if (requests.hasSkipped(recordKey) || requests.attemptsAt(recordKey, requestId).length > 0) return true;
+    if (requests.lacksWrites(recordKey) || requests.attemptsAt(recordKey, requestId).length > 0) return true;
     const hasGap = gaps.hasGap;
     if (found === undefined && !hasGap) return false;
     const current = this.#pending.current(partition, recordKey);
@@ -50,11 +57,15 @@ export class KnownAttempts {
 
   #findIn({ recordKey }: RecordPlace, requestId: Uint8Array, current: CurrentRecord): KnownWrite {
     if (current.kind === 'corrupt') return current;
-    if (current.kind === 'absent') return { kind: 'unseen', hasGap: false };
     const { requests: memory, gaps, identity } = this.#deps;
-    const attempt = findAttempt(current.record, requestId, { memory, recordKey });
-    if (attempt === undefined)
-      return { kind: 'unseen', hasGap: gaps.hasGap && memory.mayHaveReplaced(current.record) };
+    const record = current.kind === 'found' ? current.record : undefined;
+    const attempt = record && findAttempt(record, requestId, { memory, recordKey });
+    if (attempt === undefined) {
+      const hasGap = record !== undefined && gaps.hasGap && memory.mayHaveReplaced(record);
+      return memory.isImported(recordKey)
+        ? { kind: 'unseen', hasGap, isImported: true }
+        : { kind: 'unseen', hasGap };
+    }
     const { dot, fingerprint, outrankedAt } = attempt;
     const isOwn = storeOf(dot.replica) === storeOf(identity.replica);
     return { kind: 'found', dot, fingerprint, outrankedAt, isOwn };

@@ -199,8 +199,10 @@ export function replicaCalls(records: PlacedRecords): Pick<PeerCallHandlers, 're
         return replicaError(ReplicaError_Kind.KIND_INVALID, 'a request ID must be 16 bytes long');
       const found = records.findWrite(key, requestId);
       if (found.kind === 'corrupt') return corruptRecord();
-      if (found.kind === 'unseen')
-        return { $case: 'found', value: { found: false, dot: undefined, hasGap: found.hasGap } };
+      if (found.kind === 'unseen') {
+        const { hasGap, isImported } = found;
+        return { $case: 'found', value: { found: false, dot: undefined, hasGap, isImported } };
+      }
       const { dot, fingerprint, outrankedAt, isOwn } = found;
       const reply: ReplyBody = {
         $case: 'found',

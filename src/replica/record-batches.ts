@@ -14,7 +14,7 @@ import type { RecordPrefetcher } from './record-prefetcher.ts';
 import type { PlacedKey, Replica } from './replica.ts';
 
 export interface RecordBatchesDependencies {
-  readonly replica: Pick<Replica, 'pending' | 'queueNew' | 'queueMerge'>;
+  readonly replica: Pick<Replica, 'attempts' | 'pending' | 'queueNew' | 'queueMerge'>;
   readonly records: Pick<PlacedRecords, 'place' | 'read'>;
   readonly prefetcher: Pick<RecordPrefetcher, 'waitForAll'>;
   readonly layout: { readonly serving: number };
@@ -29,6 +29,7 @@ type Context = Pick<CallContext, 'deadlineMs' | 'mapVersion'>;
 export interface RecordBatchCalls {
   readDigests(call: CallOf<'readDigests'>, context: Context): Promise<ReplyBody>;
   mergeRecords(call: CallOf<'mergeRecords'>, context: Context): Promise<ReplyBody>;
+  noteImport(call: CallOf<'noteImport'>): Promise<ReplyBody>;
 }
 
 const noDigest = new Uint8Array(0);
@@ -54,6 +55,10 @@ export function recordBatchCalls(dependencies: RecordBatchesDependencies): Recor
     return await work();
   }
   return {
+    async noteImport({ key, changedAt }) {
+      await dependencies.replica.attempts.noteImport(key, changedAt);
+      return { $case: 'importNoted', value: {} };
+    },
     readDigests: ({ keys }, context) =>
       whenRead(keys, context, () => {
         if (!keys.every((key) => isReliable(storeState.ofKey(key)))) return notSynced;

@@ -5,19 +5,20 @@
 
 import { equalBytes } from '../core/bytes.ts';
 import { distinctVersions, isLive, type VersionedRecord } from '../core/causality/record.ts';
+import { recentChange } from '../core/causality/request-history.ts';
 import { stateAt } from '../core/crdt/typed-state.ts';
 import { invalid } from '../core/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { splitRecordKey } from '../core/layout/record-key.ts';
 import { type Change, PutRequest, UpdateRequest } from '../gen/kindred/v1/kv.ts';
-import { ErrorReason, type MergedValue, Value } from '../gen/kindred/v1/types.ts';
+import { ErrorReason, type MergedValue, Value, type WriteOptions } from '../gen/kindred/v1/types.ts';
 import { durationOfMs, timestampOf } from '../grpc-server/protobuf-time.ts';
 import { StatusError } from '../grpc-server/status.ts';
 import { get } from '../key-value/get.ts';
 import { mergedValueOf } from '../key-value/merged-value.ts';
 import { execute, fromThisNode, type OperationDependencies } from '../key-value/operation.ts';
 import { put } from '../key-value/put.ts';
-import { ttlMicrosMax } from '../key-value/request-options.ts';
+import { requestIdBytes, ttlMicrosMax } from '../key-value/request-options.ts';
 import { encodeValue } from '../key-value/stored-value.ts';
 import { touch } from '../key-value/touch.ts';
 import { update } from '../key-value/update.ts';
@@ -61,6 +62,16 @@ export async function importLinearizable(asked: LinearizableImport): Promise<Lin
   );
 }
 
+/**
+ * An export has no request IDs, so a recently written key must get a gap in its request history. In a transfer, any request ID asks the
+ * leader for that.
+ */
+function gapOptions({ record, nowMicros }: LinearizableImport): Partial<WriteOptions> | undefined {
+  return recentChange(record, nowMicros) === undefined
+    ? undefined
+    : { requestId: new Uint8Array(requestIdBytes), retry: false };
+}
+
 async function putValue(
   asked: LinearizableImport,
   value: Value,
@@ -76,6 +87,7 @@ async function putValue(
         ? { $case: 'keepExpiry', value: true }
         : { $case: 'expireTime', value: timestampOf(expiresAt) },
     returnCurrent: true,
+    options: gapOptions(asked),
   });
   const response = await execute(put, request, fromThisNode(asked.deadlineMs), asked.node);
   if (response.applied === true) return 'merged';
@@ -106,7 +118,13 @@ async function updateValue(
   const lifeMicros = needsTtlRemoval ? ttlMicrosMax : expiresAt && expiresAt - nowMicros;
   const ttl = lifeMicros === undefined ? undefined : durationOfMs(lifeMicros / 1_000);
   // The context makes the update fail if another client has written the key since the read.
-  const request = UpdateRequest.fromPartial({ key, changes: [...changes], context: held.context, ttl });
+  const request = UpdateRequest.fromPartial({
+    key,
+    changes: [...changes],
+    context: held.context,
+    ttl,
+    options: gapOptions(asked),
+  });
   const { context } = await execute(update, request, how, node);
   if (!needsTtlRemoval) return 'merged';
   try {

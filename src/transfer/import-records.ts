@@ -5,6 +5,7 @@
 
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import { type ImportOperation, type ImportResult, importTooLarge } from '../coordinator/record-import.ts';
+import { needsHistory, recentChange } from '../core/causality/request-history.ts';
 import { type Failure, invalid, OperationError, tooLarge } from '../core/failure.ts';
 import { revisionOfContext } from '../core/linearizable/linearizable-record.ts';
 import type { Verb } from '../core/permission.ts';
@@ -362,7 +363,17 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
 
   #operationOf({ bucket, recordKey, record }: CheckedRecord, deadlineMs: number): ImportOperation {
     const mayGrow = !this.#deps.storedBytes.isFull(bucket.name);
-    return { bucket, recordKey, record, deadlineMs, recordBytesMax: this.#recordBytesMax, mayGrow };
+    const changedAt = recentChange(record, this.#deps.clusterTime.nowMicros());
+    const hiddenUntil = changedAt !== undefined && needsHistory(record) ? changedAt : undefined;
+    return {
+      bucket,
+      recordKey,
+      record,
+      deadlineMs,
+      recordBytesMax: this.#recordBytesMax,
+      mayGrow,
+      hiddenUntil,
+    };
   }
 
   #deadlineMs(): number {

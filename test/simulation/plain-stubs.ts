@@ -55,7 +55,9 @@ export class PlainStubs {
 
   constructor(dependencies: WatchersDependencies) {
     this.#deps = dependencies;
-    this.#stubs = plainStubKeys(dependencies.plan).map((name) => new PlainStub(dependencies, name));
+    this.#stubs = plainStubKeys(dependencies.plan).map(
+      (name) => new PlainStub(dependencies, name, actionsOf[name.key] ?? []),
+    );
   }
 
   start(): void {
@@ -77,16 +79,22 @@ export class PlainStubs {
   }
 }
 
-class PlainStub {
+export class PlainStub {
   readonly history: StubHistory;
   isStopped = false;
   readonly #deps: WatchersDependencies;
   readonly #client: FeatureClient;
+  readonly #actions: readonly StubRequest['action'][];
   readonly #ids = new Map<StubRequest, Uint8Array>();
   readonly #attempts: Promise<unknown>[] = [];
   #running: Promise<unknown> = Promise.resolve();
 
-  constructor(dependencies: WatchersDependencies, { bucket, key }: KeyName) {
+  constructor(
+    dependencies: WatchersDependencies,
+    { bucket, key }: KeyName,
+    actions: readonly StubRequest['action'][],
+  ) {
+    this.#actions = actions;
     this.#deps = dependencies;
     this.#client = new FeatureClient(dependencies, `${bucket}-${key}`);
     this.history = { bucket, key, requests: [], sightings: [] };
@@ -103,6 +111,19 @@ class PlainStub {
   readFinally(): Promise<void> {
     const reading = this.#client.insist((node) => this.#read(node));
     return this.#client.finish(reading, `${this.history.bucket}/${this.history.key} is readable`);
+  }
+
+  /** Makes `count` requests, and waits until none of their attempts is in flight. */
+  async writeSome(count: number): Promise<void> {
+    for (let made = 0; made < count; made++) await this.#write();
+    await Promise.all(this.#attempts);
+  }
+
+  /** Sends each request again, the oldest last, and then reads the key. */
+  async resendAll(): Promise<void> {
+    for (const request of this.history.requests.toReversed()) await this.#broadcast(request);
+    await Promise.all(this.#attempts);
+    await this.#client.insist((node) => this.#read(node));
   }
 
   async #run(): Promise<void> {
@@ -123,9 +144,9 @@ class PlainStub {
 
   async #write(): Promise<void> {
     const { random } = this.#client;
-    const { requests, key } = this.history;
+    const { requests } = this.history;
     const number = requests.length + 1;
-    const action = random.pick(actionsOf[key] ?? []);
+    const action = random.pick(this.#actions);
     const hasTtl = action === 'touch' || action === 'update';
     const ttlYears = hasTtl ? ttlStepYears * (1 + (number % ttlSteps)) : undefined;
     const request: StubRequest = { number, action, ttlYears, attempts: [] };

@@ -1,7 +1,7 @@
 /**
  * An operator who restores a linearizable bucket twice: first from the backup of a lost cluster, then from the bucket's own backup
  * after deleting it. It checks `history-not-reused`: revisions only increase, a condition on an old revision is false, and a watch
- * from before the deletion reports a gap.
+ * from before the deletion reports a gap. With plain stubs, it also checks `at-most-once` for requests that are resent after the restore.
  */
 
 import { stampOf } from '../../src/core/cluster-map/stamp.ts';
@@ -10,9 +10,11 @@ import { type ExportedRecord, ExportRequest, ImportRequest } from '../../src/gen
 import { GetResponse, PutRequest } from '../../src/gen/kindred/v1/kv.ts';
 import { WatchRequest, type WatchResponse } from '../../src/gen/kindred/v1/watch.ts';
 import { exportedValue } from '../../src/transfer/exported-record.ts';
+import { atMostOnce } from '../checkers/at-most-once.ts';
 import type { Violation } from '../checkers/history.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { restoredBucket } from '../workload/workload-buckets.ts';
+import { PlainStub } from './plain-stubs.ts';
 import type { WatchersDependencies } from './watchers.ts';
 import type { ClientConnection } from './world/client-connection.ts';
 
@@ -64,6 +66,10 @@ export class Restorer {
     await this.#import([record as ExportedRecord]);
     await this.#checkPast('a', stampOf(5_000_002, 1));
 
+    const actions = this.#deps.plan.plainStubs === true ? (['put', 'update'] as const) : [];
+    const stubs = actions.map((action) => new PlainStub(this.#deps, { bucket, key: action }, [action]));
+    this.#step = 'write through plain stubs';
+    if (stubs.length > 0) await Promise.all(stubs.map((stub) => stub.writeSome(3)));
     const backup = await this.#export();
     const { resumeToken } = await this.#watch(new Uint8Array(0));
     const newest = { a: await this.#put('a'), b: await this.#put('b') };
@@ -78,6 +84,11 @@ export class Restorer {
     await this.#checkPast('a', newest.a);
     if (!(await this.#watch(resumeToken)).gap)
       this.#report('a', 'a watch resumed in the recreated bucket without a gap');
+    this.#step = 'resend through plain stubs';
+    for (const stub of stubs) {
+      await stub.resendAll();
+      this.#violations.push(...atMostOnce(stub.history));
+    }
     this.#step = undefined;
   }
 

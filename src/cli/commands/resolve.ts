@@ -122,7 +122,7 @@ async function resolveKey(run: ResolveRun, keyText: string): Promise<number> {
     throw new UsageError(
       'resolve does not accept --context, because it uses the context of the siblings that it reads. Use put instead',
     );
-  const options = writeOptionsOf(flags);
+  const options = { ...writeOptionsOf(flags), retry: flags.requestId !== undefined };
   const key = keyOf(keyText, flags);
   const before = await client.query(KeyValueServiceDefinition, 'get', GetRequest.create({ key }));
   const state = stateText(before.state);

@@ -11,7 +11,7 @@ import {
   nearestReplicas,
   type ResponseGroup,
 } from '../../core/consistency-level.ts';
-import { type OperationError, type ReplicaFailure, requireLevel, unmetLevel } from '../../core/failure.ts';
+import { OperationError, type ReplicaFailure, requireLevel, unmetLevel } from '../../core/failure.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { ClaimRequests } from '../../gen/kindred/peer/v1/peer.ts';
 import type { Grant } from '../core/claim-table.ts';
@@ -67,6 +67,7 @@ export class ClaimRound {
       requestIds: intents.map((intent) => intent.requestId as Uint8Array),
       firstNumber: deps.claims.reserve(intents.length),
       aloneUntilMicros,
+      mayBeRetry: intents.some((intent) => intent.kind === 'update' && intent.mayBeRetry === true),
       processes: [],
     };
     let quorums: ClaimDemand['quorums'];
@@ -102,6 +103,8 @@ export class ClaimRound {
 
   /** Returns the error for a claim that too few nodes have responded to. */
   failure(): OperationError {
+    if ([...this.#responses.values()].includes('imported'))
+      return new OperationError({ kind: 'request-forgotten' });
     const { everyone } = this.#demand;
     const [required, alive] = [everyone.length, this.#deps.lists.countUp(everyone)];
     const answered = this.#responses.size;

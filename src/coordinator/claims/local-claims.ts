@@ -60,6 +60,7 @@ export class LocalClaims {
       const known = records.findWrite(recordKey, requestId);
       if (known.kind === 'found') return 'found';
       isForgetful ||= known.kind === 'corrupt' || known.hasGap;
+      if (call.mayBeRetry && known.kind === 'unseen' && known.isImported) worst = worstOf(worst, 'imported');
       const isStored = isOwn ? undefined : () => this.#isStored(recordKey, requestId);
       const tag = crc32(requestId) * 2 ** 21 + keyHash;
       worst = worstOf(worst, table.claim({ number: call.firstNumber + at, tag, isOwn, isStored }));

@@ -5,12 +5,22 @@ import type { FoundAttempt } from '../../core/causality/request-memory.ts';
 import { countIn, quorumOf, type ResponseGroup } from '../../core/consistency-level.ts';
 import type { NodeId } from '../../core/identity.ts';
 
-export type LookupResponse =
-  | (FoundAttempt & { readonly kind: 'found' })
-  /** `hasGap` is undefined if the replica doesn't track its gaps. */
-  | { readonly kind: 'unseen'; readonly hasGap?: boolean | undefined };
+export interface UnseenAttempt {
+  readonly kind: 'unseen';
+  /** It is undefined if the replica doesn't track its gaps. */
+  readonly hasGap?: boolean | undefined;
+  /** See `RequestHistory.isImported`. */
+  readonly isImported?: boolean | undefined;
+}
+
+export type LookupResponse = (FoundAttempt & { readonly kind: 'found' }) | UnseenAttempt;
 
 export type LookupResponses = ReadonlyMap<NodeId, LookupResponse>;
+
+/** Returns true if the source of an import may have applied an attempt. One replica's word is enough, because a quorum has noted it. */
+export function isImported(responses: LookupResponses): boolean {
+  return [...responses.values()].some((response) => response.kind === 'unseen' && response.isImported === true);
+}
 
 /** Returns true if a quorum may have stored an attempt that none of these replicas has reported, because their histories have gaps. */
 export function isForgotten(groups: readonly ResponseGroup[], responses: LookupResponses): boolean {

@@ -10,10 +10,11 @@ import type { PartitionId } from '../../core/identity.ts';
  * - `granted`: no other attempt has claimed the ID here.
  * - `doubtful`: another attempt has claimed it, or may have.
  * - `forgotten`: the request history has a gap, so the replica may even have stored an attempt.
+ * - `imported`: the update may be a retry, and the source of an import may have applied it.
  * - `held`: an attempt that this process coordinates or receives may still take effect.
  * - `found`: the replica has stored an attempt.
  */
-export const grants = ['granted', 'doubtful', 'forgotten', 'held', 'found'] as const;
+export const grants = ['granted', 'doubtful', 'forgotten', 'imported', 'held', 'found'] as const;
 export type Grant = (typeof grants)[number];
 
 export function worstOf(one: Grant, other: Grant): Grant {

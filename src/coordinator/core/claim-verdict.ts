@@ -35,6 +35,7 @@ export function verdictOf(
   if (quorums !== undefined && hasGranted(self) && lackingGroup(quorums, hasGranted) === undefined)
     return 'won';
   if (!isFenced || !everyone.every((node) => responses.has(node))) return 'open';
+  if ([...responses.values()].includes('imported')) return 'forgotten';
   const remembers = (node: NodeId): boolean => responses.get(node) !== 'forgotten';
   return isRetry && lackingGroup(owners.map(majorityOf), remembers) !== undefined ? 'forgotten' : 'won';
 }

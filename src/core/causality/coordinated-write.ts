@@ -50,7 +50,8 @@ export function decideWrite(
   const lastWriteWins = rules.bucket.conflictPolicy === 'last-write-wins';
   const held = local?.versions ?? [];
   const replayed = local && requestId && replay(local, requestId, intent, rules);
-  if (lastWriteWins && mustAskForAttempt(intent, rules)) return { kind: 'rejected', why: 'must-read' };
+  if ((lastWriteWins || replayed === undefined) && mustAskForAttempt(intent, rules))
+    return { kind: 'rejected', why: 'must-read' };
   if (replayed !== undefined) return replayed;
   const known = local?.clock ?? emptyClock;
   const reported = seenBy(causality, local, rules);
@@ -124,12 +125,20 @@ export function mayBeUnmarkedRetry({ requestId, isRetry, startByMicros }: WriteI
 
 /**
  * Under last-write-wins, a possible retry asks the other replicas even if this one has its first attempt, because they may have outranked
- * that attempt. A write that declares itself a first attempt keeps its single round trip, unless this replica has skipped writes.
+ * that attempt. Any other write keeps its single round trip, unless this replica's history lacks some of the key's writes.
  */
-function mustAskForAttempt(intent: WriteIntent, { peers, needsMajority, requests }: WriteRules): boolean {
+function mustAskForAttempt(
+  intent: WriteIntent,
+  { bucket, peers, needsMajority, requests }: WriteRules,
+): boolean {
   if (peers !== 'unread' || needsMajority !== true || intent.keepsLater === true) return false;
   if (!mayBeUnmarkedRetry(intent)) return intent.isRetry === true;
-  return intent.isRetry === undefined || requests?.memory.hasSkipped(requests.recordKey) === true;
+  const isUnmarked = intent.isRetry === undefined;
+  const lacksWrites = (): boolean => requests?.memory.lacksWrites(requests.recordKey) === true;
+  // With siblings, a merge drops a duplicate if any replica's history has the first attempt.
+  return bucket.conflictPolicy === 'last-write-wins'
+    ? isUnmarked || lacksWrites()
+    : isUnmarked && lacksWrites();
 }
 
 /** Returns the decision for a request ID that has been used before. */

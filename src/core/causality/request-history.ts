@@ -4,7 +4,8 @@
  * that the replica has received in the last ten minutes.
  *
  * A replica can also *skip* a write: it then receives only a later record, whose clock covers that write. The history notes the key,
- * because only other replicas know the skipped request IDs.
+ * because only other replicas know the skipped request IDs. No replica knows those of an *imported* record, so the history notes such
+ * a key too, until the record's last write has left the retry window.
  */
 
 import type { Crc32 } from '../binary.ts';
@@ -47,6 +48,8 @@ const none: readonly never[] = [];
 const noRecord: VersionedRecord = { clock: emptyClock, versions: none };
 /** The request ID of the entries that stand for skipped writes. */
 const skipped = new Uint8Array(0);
+/** The request ID of the entries that stand for the writes that led to an imported record. */
+const imported = Uint8Array.of(0);
 const noDot: Dot = { replica: 0 as ReplicaId, epoch: 0, counter: 0 };
 const windowMicros = retryWindowMs * 1_000;
 /** One entry stands for all the writes of a key that are skipped within this time. */
@@ -57,6 +60,18 @@ const attemptsMax = 16;
 /** Touches have the fingerprints below -1, so that they never match another kind of write. */
 export function touchFingerprint(expirySum: number): number {
   return -2 - expirySum;
+}
+
+/** Returns the time of the record's last write if that is within the retry window. */
+export function recentChange({ versions, state }: VersionedRecord, nowMicros: number): number | undefined {
+  const latest = versions.reduce((at, version) => Math.max(at, changedAt(version)), state?.changedAt ?? 0);
+  return latest > nowMicros - windowMicros ? latest : undefined;
+}
+
+/** Returns false if an exported record has everything that the history would need about each of its writes. */
+export function needsHistory(record: VersionedRecord): boolean {
+  const isPartial = (version: Version): boolean => version.touch !== undefined || isReclaimed(version);
+  return hidesWrites(record) || record.versions.some(isPartial);
 }
 
 export class RequestHistory {
@@ -91,9 +106,22 @@ export class RequestHistory {
     return smallest;
   }
 
-  /** Returns true if this replica has recently skipped a put or delete of the key. */
-  hasSkipped(recordKey: Uint8Array): boolean {
-    return this.attemptsAt(recordKey, skipped).length > 0;
+  /** Returns true if this replica has recently skipped a put or delete of the key, or imported it. */
+  lacksWrites(recordKey: Uint8Array): boolean {
+    return this.attemptsAt(recordKey, skipped).length > 0 || this.isImported(recordKey);
+  }
+
+  /** Returns true if the key was imported, and its writes before that may still be retried. */
+  isImported(recordKey: Uint8Array): boolean {
+    const entries = this.attemptsAt(recordKey, imported);
+    return entries.some(({ writtenAt }) => writtenAt > this.#nowMicros() - windowMicros);
+  }
+
+  /** `changedAt` is the time of the record's last write. A clock that was ahead can't extend the gap beyond the retry window. */
+  addImport(recordKey: Uint8Array, changedAt: number): void {
+    const writtenAt = Math.min(changedAt, this.#nowMicros());
+    // A copy of the history keeps one entry for each dot.
+    this.#log.add(recordKey, imported, { dot: { ...noDot, counter: writtenAt }, fingerprint: 0, writtenAt });
   }
 
   fingerprint(value: Uint8Array | undefined): number {
@@ -102,7 +130,7 @@ export class RequestHistory {
 
   /** Returns true if an attempt of the last ten minutes may have left the record. Only then does a gap in the history matter. */
   mayHaveReplaced(record: VersionedRecord): boolean {
-    return this.#isRecent(record) && (record.clock.some(isClosed) || hasUnlistedWrites(noRecord, record));
+    return this.#isRecent(record) && hidesWrites(record);
   }
 
   /** Returns the entries that must be stored together with the changed record. */
@@ -188,10 +216,13 @@ export class RequestHistory {
     return isReclaimed(kept) && version.writtenAt > this.#nowMicros() - windowMicros;
   }
 
-  #isRecent({ versions, state }: VersionedRecord): boolean {
-    const oldest = this.#nowMicros() - windowMicros;
-    return (state?.changedAt ?? 0) > oldest || versions.some((version) => changedAt(version) > oldest);
+  #isRecent(record: VersionedRecord): boolean {
+    return recentChange(record, this.#nowMicros()) !== undefined;
   }
+}
+
+function hidesWrites(record: VersionedRecord): boolean {
+  return record.clock.some(isClosed) || hasUnlistedWrites(noRecord, record);
 }
 
 /** Returns true if `record` covers writes that it doesn't list, and that `known` doesn't cover. */

@@ -250,9 +250,9 @@ describe('duplicates', () => {
     const a = new Replica('a');
     a.receive(record('b1', version('b1', '', 1)));
     a.receive(record('b2', version('b2', 'b1', 2)));
-    expect(a.requests.memory.hasSkipped(recordKey)).toBe(false);
+    expect(a.requests.memory.lacksWrites(recordKey)).toBe(false);
     a.receive(record('b4', version('b4', 'b3', 4)));
-    expect(a.requests.memory.hasSkipped(recordKey)).toBe(true);
+    expect(a.requests.memory.lacksWrites(recordKey)).toBe(true);
   });
 
   test('keeps an attempt whose duplicate is in a compacted record', () => {

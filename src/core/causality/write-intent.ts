@@ -126,6 +126,8 @@ export interface UpdateIntent extends Update {
   readonly context: CausalContext | undefined;
   /** True if the request may have been sent before. */
   readonly isRetry: boolean;
+  /** Also true for an unmarked update that may be a retry. See `mayBeRetry`. */
+  readonly mayBeRetry?: boolean | undefined;
   /** The start deadline of a first attempt. Its client sends no other attempt before this hybrid time. */
   readonly aloneUntilMicros?: number | undefined;
   /** See `RequestSum.otherBody`. */

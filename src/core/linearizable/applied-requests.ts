@@ -73,6 +73,19 @@ export function withRequest(
   return { requests: writer.bytes, forgotten: lastForgotten };
 }
 
+/** The ID of the entry that starts the list of an imported record. It is stored, and must not change. */
+const importId = new Uint8Array(idLength);
+
+/** Returns the list of a record whose earlier requests were applied in another cluster. */
+export function importedRequests(stamp: number): Uint8Array {
+  return withRequest(noRequests, { id: importId, body: 0 }, stamp, 1).requests;
+}
+
+/** Returns true if requests may precede those in the list. */
+export function hasEarlierRequests(requests: Uint8Array, max: number): boolean {
+  return isFull(requests, max) || hasIdAt(requests, 0, importId);
+}
+
 /** Returns true if the next request will evict the oldest one. */
 export function isFull(requests: Uint8Array, max: number): boolean {
   return requests.length >= max * entryLength;

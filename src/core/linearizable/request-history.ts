@@ -12,8 +12,8 @@ import { roundOf } from '../cluster-map/stamp.ts';
 import { matchesSum } from '../request-sum.ts';
 import {
   type AppliedRequest,
+  hasEarlierRequests,
   hasRequestAt,
-  isFull,
   newestRequestStamp,
   type RequestFingerprint,
   requestsUpTo,
@@ -99,9 +99,8 @@ export function historyChange(
 ): HistoryChange {
   if (before === 'corrupt') return { evicted: [], gap: after && gapOf(0, after.stamp) };
   if (before === undefined) {
-    // Requests can have been evicted only if the list is full. Otherwise, `forgotten` is just the partition's
-    // revision floor.
-    const hasGap = after !== undefined && isFull(after.requests, requestsMax);
+    // Without earlier requests, `forgotten` is just the partition's revision floor.
+    const hasGap = after !== undefined && hasEarlierRequests(after.requests, requestsMax);
     return { evicted: [], gap: hasGap ? gapOf(0, after.forgotten) : undefined };
   }
   if (after === undefined) return { evicted: requestsUpTo(before.requests, before.stamp), gap: undefined };

@@ -7,6 +7,7 @@ import type { Bucket } from '../../core/layout/bucket.ts';
 import type { RequestFingerprint } from '../../core/linearizable/applied-requests.ts';
 import { decodeContent } from '../../core/linearizable/key-content.ts';
 import { type LinearizableRecord, revisionOfContext } from '../../core/linearizable/linearizable-record.ts';
+import { mayBeRetry } from '../../core/possible-retry.ts';
 import type { RequestSum } from '../../core/request-sum.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
@@ -83,6 +84,7 @@ export interface WriteChoices {
   readonly mark: RequestFingerprint | undefined;
   readonly isRetry: boolean;
   readonly mayBeLate: boolean;
+  readonly mayBeRetry: boolean;
 }
 
 interface ConditionalWrite {
@@ -114,6 +116,7 @@ export function writeChoices(
     mark,
     isRetry: isRetry || options?.retry === true,
     mayBeLate: options?.startByMicros === undefined,
+    mayBeRetry: mayBeRetry(isRetry || options?.retry, options?.startByMicros),
   });
   const context =
     causality?.$case === 'context' ? tokens.decode(causality.value, recordKey, 'context') : undefined;

@@ -51,8 +51,8 @@ export async function putLinearizable(
     error = putRejection(state, content, key.bucket, node);
     return error === undefined ? putValue(state, content, request, key.bucket, nowMicros) : undefined;
   };
-  const { condition, mark, isRetry, mayBeLate } = choices;
-  const operation = run.keyOperation(key, { condition, change, mark, isRetry, mayBeLate });
+  const { condition, mark, isRetry, mayBeLate, mayBeRetry } = choices;
+  const operation = run.keyOperation(key, { condition, change, mark, isRetry, mayBeLate, mayBeRetry });
   const isLock = request.condition?.test?.$case === 'absent' && request.expiry?.$case === 'ttl';
   const result = await (isLock && node.lockQueues !== undefined
     ? node.lockQueues.acquire(operation, request.waiterId)

@@ -112,7 +112,7 @@ export function applyStep(
     return undefined;
   }
   const locked = step.apply(state, clock, lead);
-  if (locked === undefined || listedBody(locked, mark) !== undefined) return locked;
+  if (locked === undefined || mark.onlyChecksGaps || listedBody(locked, mark) !== undefined) return locked;
   return withReceipt(locked, mark, receipts.seeStatus, lead);
 }
 
@@ -132,7 +132,8 @@ export function* prepareReceipt(
     history: OwnHistory,
   ): boolean => {
     const receipt = findReceipt(lead, state, mark, history, shown);
-    return receipt !== receipts.unknown && !(mark.isRetry && receipt === receipts.unseenRecently);
+    if (receipt === receipts.unseenRecently) return !mark.isRetry || mark.onlyChecksGaps === true;
+    return receipt !== receipts.unknown;
   };
   let others: readonly ShownHistory[] | undefined = [];
   // On a busy key, the first responses can be outdated by the time that they arrive.

@@ -20,12 +20,12 @@ const unseen: RecalledRequest = { kind: 'unseen' };
 
 /**
  * Searches the request histories for a request that isn't listed in `state`. `others` holds any lookup
- * results that the acceptors have returned for this request. Without `checksGaps`, an unmarked write only looks for a local entry.
+ * results that the acceptors have returned for this request. Without `checksGaps`, a first attempt only looks for a local entry.
  */
 export function recall(
   { round, options }: Leadership,
   state: LinearizableRecord,
-  { mark, condition, isRetry }: KeyRequest,
+  { mark, condition, isRetry, mayBeRetry = isRetry }: KeyRequest,
   own: OwnHistory,
   others: readonly ShownHistory[] = [],
   checksGaps: boolean = others.length > 0,
@@ -37,12 +37,12 @@ export function recall(
     (!isRetry || state.forgotten <= condition.revision || holds(condition, state))
   )
     return unseen;
-  if (!isRetry && !checksGaps && !own.has(mark.id)) return unseen;
+  if (!mayBeRetry && !checksGaps && !own.has(mark.id)) return unseen;
   const shown = [own.show(mark.id), ...others];
   const recalled = recallRequest(state, mark, shown, { round, ...options });
-  if (isRetry || isConclusive(recalled) || shown.some(({ history }) => history?.found !== undefined))
+  if (mayBeRetry || isConclusive(recalled) || shown.some(({ history }) => history?.found !== undefined))
     return recalled;
-  // An unmarked write is nearly always a first attempt. A recent gap makes it ask the other acceptors, but doesn't stop it.
+  // A retry may have overtaken a first attempt. A recent gap makes such an attempt ask the other acceptors, but doesn't stop it.
   return recalled.kind === 'unknown' ? { kind: 'unseen-recently' } : unseen;
 }
 

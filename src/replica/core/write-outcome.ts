@@ -121,8 +121,8 @@ export type MergedRecord =
 export type KnownWrite =
   /** If the write is still pending, `stored` resolves when it is on disk. */
   | (FoundAttempt & { readonly kind: 'found'; readonly stored?: Promise<void> | undefined })
-  /** With `hasGap`, the replica's history may lack an attempt of the last ten minutes. */
-  | { readonly kind: 'unseen'; readonly hasGap: boolean }
+  /** With `hasGap`, the replica's history may lack an attempt of the last ten minutes. With `isImported`, every replica's may. */
+  | { readonly kind: 'unseen'; readonly hasGap: boolean; readonly isImported?: true }
   /** The record is corrupt, so it is unknown whether the write was applied. */
   | { readonly kind: 'corrupt' };
 

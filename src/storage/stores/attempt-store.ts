@@ -197,11 +197,16 @@ export class AttemptStore implements AttemptLog {
     return { entries: Buffer.concat(packs), next, hasGap: this.hasGap };
   }
 
+  /** Resolves when the entries that are added in the same synchronous step are durable. Rejects with EngineError. */
+  sync(): Promise<void> {
+    // Entries join the batch of another operation, and this one changes nothing.
+    return this.#deps.commit.write({ kind: 'delete', key: allSegments.from }, { sync: true });
+  }
+
   /** Adds the entries of another store's page that this one lacks, and resolves when they are durable. Rejects with EngineError. */
   async adopt(entries: Uint8Array): Promise<void> {
     if (entries.length === 0) return;
-    // Entries join the batch of another operation, and this one changes nothing.
-    const written = this.#deps.commit.write({ kind: 'delete', key: allSegments.from }, { sync: true });
+    const written = this.sync();
     const page = viewOf(entries);
     try {
       for (let at = 0; at + entryBytes <= entries.length; at += entryBytes) {
@@ -260,7 +265,10 @@ export class AttemptStore implements AttemptLog {
       let first: DataView | undefined;
       for await (const [key] of engine.entries({ ...rest, keysOnly: true })) first = viewOf(key);
       if (first === undefined) return;
-      const [number, bits] = [first.getUint32(field.segment), Math.min(first.getUint8(field.bits), slotBits.max)];
+      const [number, bits] = [
+        first.getUint32(field.segment),
+        Math.min(first.getUint8(field.bits), slotBits.max),
+      ];
       const segment = (await this.#loadIndex(number, bits)) ?? (await this.#loadPacks(number, bits));
       this.#segments.push(segment);
       this.#nextNumber = number + 1;

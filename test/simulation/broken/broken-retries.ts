@@ -5,6 +5,7 @@ import type { BrokenVersion } from './broken-version.ts';
 const store = 'src/storage/stores/attempt-store.ts';
 const read = 'src/coordinator/read-before-write.ts';
 const scenarios = 'test/simulation/scenarios/request-history.test.ts';
+const restores = 'test/simulation/scenarios/restored-retries.test.ts';
 
 const bugs: readonly Omit<BrokenVersion, 'repeats'>[] = [
   {
@@ -59,7 +60,7 @@ const bugs: readonly Omit<BrokenVersion, 'repeats'>[] = [
     name: 'unmarked-write-never-asks',
     bug: 'A write without the retry mark asks no other replica, so it is applied again by a replica that has skipped it.',
     caughtBy: scenarios,
-    patches: [{ file: read, was: 'return mayBeRetry ?', becomes: 'return false ?' }],
+    patches: [{ file: read, was: 'return mustAsk ?', becomes: 'return false ?' }],
   },
   {
     name: 'outranked-attempt-is-replayed',
@@ -72,6 +73,38 @@ const bugs: readonly Omit<BrokenVersion, 'repeats'>[] = [
     bug: 'The retry of a last-write-wins put is stamped again, although a later put has replaced its first attempt.',
     caughtBy: scenarios,
     patches: [{ file: read, was: "return rank === 'outranked';", becomes: 'return true;' }],
+  },
+  {
+    name: 'restore-leaves-no-gap',
+    bug: 'A restored linearizable key seems to have a complete request history, so a retry is applied again.',
+    profile: 'restores',
+    patches: [
+      {
+        file: 'src/transfer/import-linearizable.ts',
+        was: 'recentChange(record, nowMicros) === undefined',
+        becomes: 'true',
+      },
+    ],
+  },
+  {
+    name: 'import-is-not-noted',
+    bug: "The replicas of a restored key don't note that they lack its request history, so a retry is applied again.",
+    caughtBy: restores,
+    patches: [
+      { file: 'src/transfer/import-records.ts', was: '&& needsHistory(record)', becomes: '&& false' },
+    ],
+  },
+  {
+    name: 'transaction-ignores-restore',
+    bug: "A transaction with its caller's own ID trusts its status record, so it is applied again after a restore.",
+    caughtBy: restores,
+    patches: [
+      {
+        file: 'src/transaction/api/transact.ts',
+        was: '{ ...mark, onlyChecksGaps: true }',
+        becomes: 'undefined',
+      },
+    ],
   },
   {
     name: 'rejected-retry-is-final',

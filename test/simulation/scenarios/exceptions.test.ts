@@ -63,15 +63,31 @@ test('a replaced value stays replaced if its first attempt arrives after the oth
   expect((await cluster.get('n1', 'k', at('all'))).toSorted()).toEqual(['new']);
 });
 
-test('exception: a retry of a linearizable write is applied again after a restore', async () => {
+test('exception: a retry is applied again after a restore if the backup lacks its key', async () => {
   const original = await startWithBackups('linearizable');
   await original.update('k', increment(), first);
+  await original.remove('k');
+  await original.put('other', 'v');
   await original.backUp();
   const restored = await startWithBackups('linearizable');
   restored.saved(original.saved());
   await restored.restore();
   await restored.update('k', increment(), retry);
-  expect(await restored.get('k')).toEqual(['2']);
+  expect(await restored.get('k')).toEqual(['1']);
+});
+
+test('exception: a resent put that claims to be a first attempt is applied again by a replica that has missed it', async () => {
+  cluster = await SimulatedCluster.start({
+    buckets: [{ name: 'latest', conflict_policy: 'last-write-wins' }],
+    settings: { anti_entropy: { enabled: false }, hints: { bytes_max: 0 } },
+  });
+  const claimed = { options: { ...first.options, retry: false } };
+  await cluster.stop('n3');
+  await cluster.put('n1', 'latest:k', 'old', claimed);
+  await cluster.put('n1', 'latest:k', 'new');
+  await cluster.start('n3');
+  await cluster.put('n3', 'latest:k', 'old', claimed);
+  expect(await cluster.get('n1', 'latest:k')).toEqual(['old']);
 });
 
 test('a first attempt that follows its retry is recognized by a leader that lacks its request ID', async () => {

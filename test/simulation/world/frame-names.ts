@@ -156,6 +156,8 @@ function verbOf(call: ReplicaCall['call']): string {
       return `release ${call.value.abandoned.length} abandoned and ${call.value.completed.length} completed claims`;
     case 'readAttempts':
       return 'read attempts';
+    case 'noteImport':
+      return 'note import of';
     case 'copyClaims':
       return 'copy claims';
     case 'keepHint':
@@ -250,6 +252,8 @@ function resultOf(reply: ReplicaReply['reply']): string {
       return `${grants[reply.value.grant - 1]} claim of`;
     case 'claimsReleased':
       return 'claims released';
+    case 'importNoted':
+      return 'import noted';
     case 'attemptPage':
       return 'a page of attempts';
     case 'claimCopy':

@@ -102,7 +102,7 @@ export interface LockKey {
   waitMs?:
     | number
     | undefined;
-  /** Set for the first key of a request that another copy could commit through the journal. */
+  /** Set for the first key of a request that another copy could commit through the journal, or that may be a retry. */
   mark?: ReceiptMark | undefined;
 }
 
@@ -201,6 +201,11 @@ export interface ReceiptMark {
   body: number;
   /** Whether an earlier attempt may have committed. */
   isRetry: boolean;
+  /**
+   * Whether no copy of the request can use the journal. The lock then leaves no receipt, and only looks for a gap in the
+   * key's request history, such as that of an import.
+   */
+  onlyChecksGaps?: boolean | undefined;
 }
 
 /** A transaction whose keys all have the same leader and the same acceptors. */
@@ -1634,7 +1639,7 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
 };
 
 function createBaseReceiptMark(): ReceiptMark {
-  return { id: noBytes, body: 0, isRetry: false };
+  return { id: noBytes, body: 0, isRetry: false, onlyChecksGaps: undefined };
 }
 
 export const ReceiptMark: MessageFns<ReceiptMark> = {
@@ -1647,6 +1652,9 @@ export const ReceiptMark: MessageFns<ReceiptMark> = {
     }
     if (message.isRetry !== false) {
       writer.uint32(24).bool(message.isRetry);
+    }
+    if (message.onlyChecksGaps !== undefined) {
+      writer.uint32(32).bool(message.onlyChecksGaps);
     }
     return writer;
   },
@@ -1688,6 +1696,14 @@ export const ReceiptMark: MessageFns<ReceiptMark> = {
             message.isRetry = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.onlyChecksGaps = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1709,6 +1725,11 @@ export const ReceiptMark: MessageFns<ReceiptMark> = {
         : isSet(object.is_retry)
         ? globalThis.Boolean(object.is_retry)
         : false,
+      onlyChecksGaps: isSet(object.onlyChecksGaps)
+        ? globalThis.Boolean(object.onlyChecksGaps)
+        : isSet(object.only_checks_gaps)
+        ? globalThis.Boolean(object.only_checks_gaps)
+        : undefined,
     };
   },
 
@@ -1723,6 +1744,9 @@ export const ReceiptMark: MessageFns<ReceiptMark> = {
     if (message.isRetry !== false) {
       obj.isRetry = message.isRetry;
     }
+    if (message.onlyChecksGaps !== undefined) {
+      obj.onlyChecksGaps = message.onlyChecksGaps;
+    }
     return obj;
   },
 
@@ -1734,6 +1758,7 @@ export const ReceiptMark: MessageFns<ReceiptMark> = {
     message.id = object.id ?? noBytes;
     message.body = object.body ?? 0;
     message.isRetry = object.isRetry ?? false;
+    message.onlyChecksGaps = object.onlyChecksGaps ?? undefined;
     return message;
   },
 };
