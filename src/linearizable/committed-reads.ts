@@ -49,7 +49,7 @@ export class CommittedReads {
     const key = keyCoordinator.keyOf(recordKey, stableClassOf(bucket));
     return unlessDiskFails(() => {
       const state = this.#committed(key);
-      if (state?.expiresAt === undefined) return undefined;
+      if (state?.value === undefined || state.expiresAt === undefined) return undefined;
       const ageMs = records.ageMs(key, state);
       return ageMs === undefined ? undefined : { state, ageMs };
     });

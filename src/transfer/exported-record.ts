@@ -154,7 +154,8 @@ function versionOf({ version, requestId, touch }: ExportedVersion, field: string
     requestId: requestIdOf(requestId, `${field}.request_id`),
     expirySum: undefined,
     touch: touch && touchOf(touch, `${field}.touch`),
-    lifetime: undefined,
+    keptSince: undefined,
+    lastTouch: undefined,
   };
 }
 

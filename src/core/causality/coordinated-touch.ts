@@ -15,6 +15,7 @@ import {
   emptyContext,
   hasLiveState,
   isLive,
+  lastTouchOf,
   type Version,
   type VersionedRecord,
 } from './record.ts';
@@ -45,7 +46,11 @@ export function decideTouch(
   const dot = nextDot(local, seen, rules.own);
   const writtenAt = rules.tick(latestWrittenAt(seen, local));
   if (writtenAt > (intent.startByMicros ?? writtenAt)) return { kind: 'rejected', why: 'late' };
+  const before = lastTouchOf(local);
+  const since = Math.max(current.keptSince ?? current.writtenAt, before?.since ?? 0);
   const touched = {
+    lastTouch:
+      rules.isUpgraded === true || before !== undefined ? { dot, writtenAt, since, expiresAt } : undefined,
     expiresAt,
     expirySum: requestId && intent.expirySum,
     touch: { dot, writtenAt, requestId },
@@ -91,7 +96,7 @@ export function contextOfReplayedTouch(
   const current = contextOf(record);
   // A version that has kept its expiry may have inherited the touch from the value that it replaced.
   const isLatest = record?.versions.every(
-    ({ touch, lifetime }) => touch !== undefined && sameDot(touch.dot, dot) && lifetime === undefined,
+    ({ touch, keptSince }) => touch !== undefined && sameDot(touch.dot, dot) && keptSince === undefined,
   );
   if (isLatest === true && record?.state === undefined) return current;
   // A context has room for one individual dot per actor, and that of the value matters more.

@@ -31,6 +31,7 @@ import {
   hasLiveState,
   isLive,
   isReclaimed,
+  lastTouchOf,
   mayHaveValue,
   type Version,
   type VersionedRecord,
@@ -94,7 +95,8 @@ export function decideWrite(
     requestId,
     expirySum: expiry.kind === 'never' ? undefined : intent.expirySum,
     touch: undefined,
-    lifetime: undefined,
+    keptSince: undefined,
+    lastTouch: lastTouchOf(local),
   };
   const version = withKeptExpiry(own, intent, local, seen, rules);
   if (typeof version === 'string') return { kind: 'rejected', why: version };
@@ -254,7 +256,7 @@ export function withKnownEpochs(seen: CausalContext, known: VectorClock): Causal
 }
 
 export function latestWrittenAt(seen: CausalContext, local: VersionedRecord | undefined): number {
-  let latest = Math.max(seen.writtenAt, local?.state?.changedAt ?? 0);
+  let latest = Math.max(seen.writtenAt, local?.state?.changedAt ?? 0, lastTouchOf(local)?.writtenAt ?? 0);
   for (const version of local?.versions ?? []) latest = Math.max(latest, changedAt(version));
   return latest;
 }

@@ -12,7 +12,7 @@ import {
   flagDeletion,
   flagExpiry,
   flagExpirySum,
-  flagLifetime,
+  flagKept,
   flagRequestId,
   flagTouch,
   requestIdLength,
@@ -42,7 +42,7 @@ export function isStoredAsCopied(
   const actors = readClock(reader, replica);
   if (actors === 0 || reader.varint() !== 1 || readCovered(reader, actors) < 0) return false;
   const flags = reader.u8();
-  if ((flags & ~flagLifetime) >= flagTouch || (flags & flagRequestId && !ignoresRequests)) return false;
+  if ((flags & ~flagKept) >= flagTouch || (flags & flagRequestId && !ignoresRequests)) return false;
   for (let entries = reader.varint(), previous = -1; entries > 0; entries--) {
     const index = readCovered(reader, actors);
     if (index <= previous) return false;
@@ -53,10 +53,7 @@ export function isStoredAsCopied(
   if (flags & flagRequestId) reader.skip(requestIdLength);
   if (flags & flagExpiry) reader.varint();
   if (flags & flagExpirySum) reader.skip(expirySumLength);
-  if (flags & flagLifetime) {
-    if (readCovered(reader, actors) < 0) return false;
-    reader.varint();
-  }
+  if (flags & flagKept) reader.varint();
   if (!(flags & flagDeletion)) reader.skip(reader.varint());
   return reader.remaining === 0;
 }

@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 import { CrdtReplica, mergeHeld } from '../../../test/support/crdt-replica.ts';
 import { replicaId } from '../identity.ts';
 import type { ConflictPolicy } from '../layout/bucket.ts';
+import { allWrites } from './clocks.ts';
 import { isStoredAsCopied } from './copied-record.ts';
 import { contextOf, isLive, type VersionedRecord } from './record.ts';
 import { decodeRecord, encodeRecord } from './record-codec.ts';
@@ -58,7 +59,7 @@ test('the encoding has a lifetime only once the cluster is upgraded', () => {
   const [a, b] = replicas();
   a.isUpgraded = false;
   for (const replica of [a, b]) replica.write(put(replica, keep), 200, undefined);
-  expect([a, b].map(({ record }) => record?.versions[0]?.lifetime?.writtenAt)).toEqual([undefined, 100]);
+  expect([a, b].map(({ record }) => record?.versions[0]?.keptSince)).toEqual([undefined, 100]);
   const kept = b.record as VersionedRecord;
   const known = { replica: replicaId(9), ignoresRequests: true };
   expect(isStoredAsCopied(encodeRecord(kept, crc32), crc32, known)).toBe(true);
@@ -91,4 +92,60 @@ test('a put fails if its value has been deleted since, and gets the default TTL 
   expect(() => a.write(put(b, keep), 300, undefined)).toThrow('conflict');
   a.write(put(a, { kind: 'keep', micros: 7_000 }), 300, undefined);
   expect(expiriesOf(a.record)).toEqual([7_000]);
+});
+
+/** Merges the records in every order. */
+function mergedInAnyOrder(
+  records: readonly (VersionedRecord | undefined)[],
+  policy: ConflictPolicy,
+): readonly (VersionedRecord | undefined)[] {
+  if (records.length === 1) return records;
+  return records.flatMap((last, at) =>
+    mergedInAnyOrder(records.toSpliced(at, 1), policy).map((held) => mergeHeld(held, last, policy)),
+  );
+}
+
+test.for([
+  ['siblings', 'delete', [9_000]],
+  ['siblings', 'put', [9_000, 2_000]],
+  ['siblings', 'touched put', [7_000, 7_000]],
+  ['last-write-wins', 'delete', [9_000]],
+  ['last-write-wins', 'put', [9_000]],
+  ['last-write-wins', 'touched put', [7_000]],
+] as const)('under %s, a kept expiry gets a touch although a %s races both', ([policy, rival, expected]) => {
+  const [a, b] = replicas(policy);
+  const c = new CrdtReplica(3, 0, policy);
+  c.record = a.record;
+  a.write(touch(a, 9_000), 200, undefined);
+  if (rival === 'delete') c.write(put(c, { kind: 'never' }, { value: undefined }), 210, undefined);
+  else c.write(put(c, { kind: 'at', micros: 2_000 }), 210, undefined);
+  if (rival === 'touched put') c.write(touch(c, 7_000), 215, undefined);
+  b.write(put(b, keep), 220, undefined);
+  const [first, ...others] = mergedInAnyOrder([a.record, b.record, c.record], policy);
+  for (const other of others) expect(other).toEqual(first);
+  expect(expiriesOf(first)).toEqual(expected);
+});
+
+test('a delete that follows a touch leaves that touch for a kept expiry that was in flight', () => {
+  const [a, b] = replicas();
+  b.write(put(b, keep), 190, undefined);
+  a.write(touch(a, 9_000), 200, undefined);
+  a.write(put(a, { kind: 'never' }, { value: undefined }), 210, undefined);
+  expect(expiriesOf(mergeHeld(a.record, b.record))).toEqual([9_000]);
+});
+
+test('a put that keeps the expiry fails if a touch has ended its value at a time in the past', () => {
+  const [a, b] = replicas();
+  a.write(touch(a, 150), 200, undefined);
+  expect(() => a.write(put(b, keep), 300, undefined)).toThrow('conflict');
+});
+
+test('a put that keeps the expiry fails if its value is gone, and its context has only compacted epochs', () => {
+  const [a, b] = replicas();
+  const read = contextOf(b.record);
+  const context = { ...read, clock: read.clock.map((entry) => ({ ...entry, counter: allWrites })) };
+  a.record = undefined;
+  expect(() => a.write(put(b, keep, { causality: { kind: 'context', context } }), 5_000, undefined)).toThrow(
+    'conflict',
+  );
 });

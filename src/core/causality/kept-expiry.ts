@@ -36,10 +36,19 @@ export function withKeptExpiry(
     const expired = lastToExpire(held.filter((one) => (one.expiresAt ?? 0) > expirySetAt(one)));
     if (expired !== undefined)
       return { ...version, expiresAt: rules.nowMicros + (expiryOf(expired) - expirySetAt(expired)) };
-    if (seen.clock.length + seen.dots.length > 0 && held.some(({ dot }) => !contextCovers(seen, dot)))
+    if (version.expiresAt === undefined && held.some(({ expiresAt }) => expiresAt !== undefined))
+      return 'conflict';
+    if (intent.causality.kind === 'context' && hasChangedSince(intent.causality.context, local))
       return 'conflict';
   }
   return rules.isTimeInDoubt === true && version.expiresAt !== undefined ? 'time-in-doubt' : version;
+}
+
+/** Uses the context as the client sent it, which may also name a value whose tombstone has been collected. */
+function hasChangedSince(read: CausalContext, local: VersionedRecord | undefined): boolean {
+  if (read.clock.length + read.dots.length === 0) return false;
+  if (local === undefined || !clockReaches(local.clock, read)) return true;
+  return local.versions.some(({ dot }) => !contextCovers(read, dot));
 }
 
 function valuesToKeep(
@@ -68,7 +77,7 @@ function lastToExpire(versions: readonly Version[]): Version | undefined {
 }
 
 function inLifetimeOf(kept: Version, version: Version, { isUpgraded }: WriteRules): Version {
-  const { expiresAt, touch, lifetime = { dot: kept.dot, writtenAt: kept.writtenAt } } = kept;
-  if (isUpgraded !== true && kept.lifetime === undefined) return { ...version, expiresAt };
-  return { ...version, expiresAt, lifetime, touch, expirySum: (touch ? kept : version).expirySum };
+  const { expiresAt, touch, keptSince = kept.writtenAt } = kept;
+  if (isUpgraded !== true && kept.keptSince === undefined) return { ...version, expiresAt };
+  return { ...version, expiresAt, keptSince, touch, expirySum: (touch ? kept : version).expirySum };
 }

@@ -144,7 +144,6 @@ describe('record codec', () => {
     ['a dot with an unknown actor', [1, 1, ...a, 1, 1, 1, 1, 1, 1, 0, 1], /not covered/],
     ['a dot beyond the clock', [1, 1, ...a, 1, 1, 1, 0, 2, 1, 0, 1], /not covered/],
     ['a dot with counter 0', [1, 1, ...a, 1, 1, 1, 0, 0, 1, 0, 1], /not covered/],
-    ['unknown flags', [1, 1, ...a, 1, 1, 1, 0, 1, 128, 0, 1], /flags 128/],
     ['the request ID of a missing touch', [1, 1, ...a, 1, 1, 1, 0, 1, 32, 0, 1], /flags 32/],
     [
       'a version clock that the record clock does not cover',

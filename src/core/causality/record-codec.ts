@@ -26,9 +26,10 @@
  *     16  a touch: its dot, encoded like that of the version, and varint written-at
  *     32  16 bytes request ID of the touch
  *
- * Storage format 16 adds one more:
+ * Storage format 16 adds two more:
  *
- *     64  the start of a kept lifetime: its dot, encoded like that of the version, and varint written-at
+ *     64  varint start of a kept lifetime
+ *     128 the key's last touch: its dot, varint written-at, varint start of its lifetime, varint expires-at plus 1, or 0
  */
 
 import {
@@ -64,7 +65,7 @@ import {
   type VectorClock,
 } from './clocks.ts';
 import { withoutClosed } from './closed-epochs.ts';
-import type { CausalContext, Touch, Version, VersionedRecord } from './record.ts';
+import type { CausalContext, LastTouch, Touch, Version, VersionedRecord } from './record.ts';
 
 const format = 1;
 const closedFormat = 2;
@@ -79,7 +80,8 @@ export const flagExpiry = 4;
 export const flagExpirySum = 8;
 export const flagTouch = 16;
 export const flagTouchId = 32;
-export const flagLifetime = 64;
+export const flagKept = 64;
+export const flagLastTouch = 128;
 
 /** A sanity limit for the decoder. No record within the size limit can have this many versions. */
 const versionsMax = 100_000;
@@ -161,8 +163,12 @@ function lengthOf({ clock, versions }: VersionedRecord, openLength: number): num
     if (version.expiresAt !== undefined) length += varintLength(version.expiresAt);
     if (version.value !== undefined) length += varintLength(version.value.length) + version.value.length;
     if (version.expirySum !== undefined) length += expirySumLength;
-    const { touch, lifetime } = version;
-    if (lifetime !== undefined) length += dotLength(clock, lifetime.dot) + varintLength(lifetime.writtenAt);
+    const { touch, keptSince, lastTouch } = version;
+    if (keptSince !== undefined) length += varintLength(keptSince);
+    if (lastTouch !== undefined) {
+      length += dotLength(clock, lastTouch.dot) + varintLength(lastTouch.writtenAt);
+      length += varintLength(lastTouch.since) + varintLength((lastTouch.expiresAt ?? -1) + 1);
+    }
     if (touch !== undefined)
       length += dotLength(clock, touch.dot) + varintLength(touch.writtenAt) + (touch.requestId?.length ?? 0);
   }
@@ -210,7 +216,7 @@ function writeDot(writer: ByteWriter, clock: VectorClock, dot: Dot): void {
 }
 
 function writeVersion(writer: ByteWriter, clock: VectorClock, version: Version): void {
-  const { value, requestId, expiresAt, expirySum, touch, lifetime } = version;
+  const { value, requestId, expiresAt, expirySum, touch, keptSince, lastTouch } = version;
   writeDot(writer, clock, version.dot);
   writer.u8(
     (value === undefined ? flagDeletion : 0) |
@@ -219,7 +225,8 @@ function writeVersion(writer: ByteWriter, clock: VectorClock, version: Version):
       (expirySum === undefined ? 0 : flagExpirySum) |
       (touch === undefined ? 0 : flagTouch) |
       (touch?.requestId === undefined ? 0 : flagTouchId) |
-      (lifetime === undefined ? 0 : flagLifetime),
+      (keptSince === undefined ? 0 : flagKept) |
+      (lastTouch === undefined ? 0 : flagLastTouch),
   );
   writer.varint(version.clock.length);
   for (const entry of version.clock) {
@@ -235,9 +242,12 @@ function writeVersion(writer: ByteWriter, clock: VectorClock, version: Version):
     writer.varint(touch.writtenAt);
     if (touch.requestId !== undefined) writer.raw(touch.requestId);
   }
-  if (lifetime !== undefined) {
-    writeDot(writer, clock, lifetime.dot);
-    writer.varint(lifetime.writtenAt);
+  if (keptSince !== undefined) writer.varint(keptSince);
+  if (lastTouch !== undefined) {
+    writeDot(writer, clock, lastTouch.dot);
+    writer.varint(lastTouch.writtenAt);
+    writer.varint(lastTouch.since);
+    writer.varint((lastTouch.expiresAt ?? -1) + 1);
   }
   if (value !== undefined) {
     writer.varint(value.length);
@@ -248,7 +258,7 @@ function writeVersion(writer: ByteWriter, clock: VectorClock, version: Version):
 function readVersion(reader: ByteReader, clock: VectorClock, hasClosed: boolean): Version {
   const dot = hasClosed ? readDot(reader, clock) : readEntry(reader, clock);
   const flags = reader.u8();
-  if (flags >= 2 * flagLifetime || (flags & (flagTouch | flagTouchId)) === flagTouchId)
+  if ((flags & (flagTouch | flagTouchId)) === flagTouchId)
     throw new MalformedError(`invalid version flags ${flags}`);
   const seen = readVersionClock(reader, clock);
   const writtenAt = reader.varint();
@@ -256,10 +266,16 @@ function readVersion(reader: ByteReader, clock: VectorClock, hasClosed: boolean)
   const expiresAt = flags & flagExpiry ? reader.varint() : undefined;
   const expirySum = flags & flagExpirySum ? reader.u32() : undefined;
   const touch = flags & flagTouch ? readTouch(reader, clock, flags) : undefined;
-  const lifetime =
-    flags & flagLifetime ? { dot: readDot(reader, clock), writtenAt: reader.varint() } : undefined;
+  const keptSince = flags & flagKept ? reader.varint() : undefined;
+  const lastTouch = flags & flagLastTouch ? readLastTouch(reader, clock) : undefined;
   const value = flags & flagDeletion ? undefined : reader.view(reader.varint());
-  return { dot, clock: seen, value, writtenAt, expiresAt, requestId, expirySum, touch, lifetime };
+  return { dot, clock: seen, value, writtenAt, expiresAt, requestId, expirySum, touch, keptSince, lastTouch };
+}
+
+function readLastTouch(reader: ByteReader, clock: VectorClock): LastTouch {
+  const dot = readDot(reader, clock);
+  const [writtenAt, since, end] = [reader.varint(), reader.varint(), reader.varint()];
+  return { dot, writtenAt, since, expiresAt: end === 0 ? undefined : end - 1 };
 }
 
 function readTouch(reader: ByteReader, clock: VectorClock, flags: number): Touch {

@@ -10,7 +10,8 @@ import {
   flagDeletion,
   flagExpiry,
   flagExpirySum,
-  flagLifetime,
+  flagKept,
+  flagLastTouch,
   flagRequestId,
   flagTouch,
   flagTouchId,
@@ -86,9 +87,10 @@ export function deathOfEncoded(bytes: Uint8Array): Death | undefined {
       writtenAt = Math.max(writtenAt, reader.varint());
       if (flags & flagTouchId) reader.skip(requestIdLength);
     }
-    if (flags & flagLifetime) {
+    if (flags & flagKept) reader.varint();
+    if (flags & flagLastTouch) {
       skipDot(reader, clock);
-      reader.varint();
+      for (let numbers = 3; numbers > 0; numbers--) reader.varint();
     }
     if (!isDeletion) reader.skip(reader.varint());
     death = laterDeath(death, deathOfVersion(writtenAt, isDeletion ? undefined : expiresAt));

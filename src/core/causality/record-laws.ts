@@ -16,12 +16,12 @@ import type { Version, VersionedRecord } from './record.ts';
 export function assertRecordLaws({ clock, versions }: VersionedRecord, before: VectorClock): void {
   assertSorted(clock);
   for (let i = 0; i < versions.length; i++) {
-    const { dot, clock: seen, touch, lifetime } = versions[i] as Version;
+    const { dot, clock: seen, touch, lastTouch } = versions[i] as Version;
     assertSorted(seen);
     assert(covers(clock, dot), "the record's clock covers each version's dot (I1)");
     assert(descends(clock, seen), "the record's clock covers each version's clock (I1)");
     assert(touch === undefined || covers(clock, touch.dot), "the record's clock covers each touch (I1)");
-    assert(!lifetime || covers(clock, lifetime.dot), "the record's clock covers each lifetime's name (I1)");
+    assert(!lastTouch || covers(clock, lastTouch.dot), "the record's clock covers the last touch (I1)");
     assert(
       i === 0 || compareDots((versions[i - 1] as Version).dot, dot) < 0,
       'versions are sorted by dot, and no two have the same dot (I2)',

@@ -53,8 +53,10 @@ export interface Version {
   readonly expirySum?: number | undefined;
   /** The latest touch of the version's lifetime. If there is one, it has set `expiresAt` and `expirySum`. */
   readonly touch?: Touch | undefined;
-  /** The put that started the lifetime, if this version has kept an expiry (kept-expiry.ts). Any other version starts its own. */
-  readonly lifetime?: Pick<Version, 'dot' | 'writtenAt'> | undefined;
+  /** If this version has kept an expiry (kept-expiry.ts), the timestamp of the put that started its lifetime. */
+  readonly keptSince?: number | undefined;
+  /** The same in all versions of a record. */
+  readonly lastTouch?: LastTouch | undefined;
 }
 
 /** A change of a lifetime's expiry. A write that starts another lifetime replaces the touch along with the version. */
@@ -64,6 +66,15 @@ export interface Touch {
   /** The hybrid timestamp. It orders only the touches of one lifetime. */
   readonly writtenAt: number;
   readonly requestId: Uint8Array | undefined;
+}
+
+/**
+ * A key's latest touch. It outlasts the value that it touched, because a put that has kept that value's expiry may still be in flight.
+ * Whether that put gets the touch would otherwise depend on the order of the merges.
+ */
+export interface LastTouch extends Pick<Version, 'dot' | 'writtenAt' | 'expiresAt'> {
+  /** The start of the touched lifetime, or that of the previous touch if it is later. It orders touches before their timestamps do. */
+  readonly since: number;
 }
 
 export interface VersionedRecord {
@@ -85,7 +96,7 @@ export function mergeRecords(
   if (policy !== 'last-write-wins' && isSuccessor(b, a)) return b;
   const clock = joinClocks(a.clock, b.clock);
   const kept = policy === 'last-write-wins' ? lastWritten([...a.versions, ...b.versions]) : survivors(a, b);
-  const versions = withTouchesOf(withTouchesOf(kept, a.versions), b.versions);
+  const versions = withLastTouch(kept, laterTouch(lastTouchOf(a), lastTouchOf(b)));
   // Fast path: most records have no CRDT state.
   const hasState = a.state !== undefined || b.state !== undefined;
   const state = hasState ? mergeStates(a.state, b.state, { a: a.clock, b: b.clock }) : undefined;
@@ -94,23 +105,30 @@ export function mergeRecords(
   return withState({ clock, versions: withoutClosed(versions, clock) }, state);
 }
 
-/** Gives each version the latest touch of its lifetime among `others`, which include the versions that a merge drops. */
-function withTouchesOf(versions: readonly Version[], others: readonly Version[]): readonly Version[] {
-  let touched = versions;
-  for (let i = 0; i < others.length; i++) {
-    const other = others[i] as Version;
-    if (other.touch !== undefined) touched = withTouchOf(touched, other);
-  }
-  return touched;
+export function lastTouchOf(record: VersionedRecord | undefined): LastTouch | undefined {
+  return record?.versions[0]?.lastTouch;
 }
 
-function withTouchOf(versions: readonly Version[], other: Version): readonly Version[] {
-  const { touch, expiresAt, expirySum, lifetime = other } = other;
-  return versions.map((version) =>
-    sameDot((version.lifetime ?? version).dot, lifetime.dot) && compareTouches(other, version) > 0
-      ? { ...version, touch, expiresAt, expirySum }
-      : version,
-  );
+function laterTouch(a: LastTouch | undefined, b: LastTouch | undefined): LastTouch | undefined {
+  return compareLastTouches(a, b) < 0 ? b : a;
+}
+
+function compareLastTouches(a: LastTouch | undefined, b: LastTouch | undefined): number {
+  return a && b
+    ? a.since - b.since || compareWritten(a, b)
+    : Number(a !== undefined) - Number(b !== undefined);
+}
+
+/** A version that has kept its expiry takes a touch that its writer didn't know, unless the touch belongs to an earlier lifetime. */
+function withLastTouch(versions: readonly Version[], last: LastTouch | undefined): readonly Version[] {
+  if (last === undefined) return versions;
+  const { dot, writtenAt, expiresAt, since } = last;
+  const touched = { expiresAt, expirySum: undefined, touch: { dot, writtenAt, requestId: undefined } };
+  return versions.map((version) => {
+    if (compareLastTouches(version.lastTouch, last) >= 0) return version;
+    const isTouched = version.keptSince !== undefined && version.keptSince <= since;
+    return { ...version, ...(isTouched && touched), lastTouch: last };
+  });
 }
 
 /**
@@ -119,6 +137,7 @@ function withTouchOf(versions: readonly Version[], other: Version): readonly Ver
  */
 function isSuccessor(next: VersionedRecord, record: VersionedRecord): boolean {
   if (next.versions.length !== 1 || next.state !== undefined || record.state !== undefined) return false;
+  if (lastTouchOf(record) !== undefined) return false;
   return !covers(record.clock, (next.versions[0] as Version).dot) && descends(next.clock, record.clock);
 }
 
@@ -177,12 +196,12 @@ export function coordinatingReplicasOf({ clock, versions, state }: VersionedReco
 }
 
 /** Compares versions in last-write-wins order. The order is total because dots are unique. */
-export function compareWritten(a: Version | Touch, b: Version | Touch): number {
+export function compareWritten(a: Pick<Version, 'dot' | 'writtenAt'>, b: typeof a): number {
   return a.writtenAt - b.writtenAt || compareDots(a.dot, b.dot);
 }
 
 /**
- * Like `compareWritten`, but also orders two copies of one version. A copy from a backup has no `expirySum` or `lifetime`.
+ * Like `compareWritten`, but also orders two copies of one version. A copy from a backup has no `expirySum`, `keptSince` or `lastTouch`.
  * The touches come first, so that a touch restores the value on a replica that had missed the touch and reclaimed the value.
  */
 function compareCopies(a: Version, b: Version): number {
@@ -193,7 +212,8 @@ function compareCopies(a: Version, b: Version): number {
     expiryOf(a) - expiryOf(b) ||
     Number(isReclaimed(a)) - Number(isReclaimed(b)) ||
     (a.expirySum ?? -1) - (b.expirySum ?? -1) ||
-    Number(a.lifetime !== undefined) - Number(b.lifetime !== undefined)
+    Number(a.keptSince !== undefined) - Number(b.keptSince !== undefined) ||
+    compareLastTouches(a.lastTouch, b.lastTouch)
   );
 }
 
@@ -208,7 +228,7 @@ export function changedAt(version: Version): number {
 
 /** Returns the hybrid timestamp of the put or touch that has set the version's expiry. */
 export function expirySetAt(version: Version): number {
-  return (version.touch ?? version.lifetime ?? version).writtenAt;
+  return version.touch?.writtenAt ?? version.keptSince ?? version.writtenAt;
 }
 
 export function versionOfRequest(record: VersionedRecord, requestId: Uint8Array): Version | undefined {

@@ -4,7 +4,8 @@
  *
  * A record's lifetime is `expiresAt - writtenAt`. Both timestamps come from a single reading of one clock. Each replica uses its
  * monotonic clock to measure how long it has stored the value. That measurement starts after the client sent the write, so no
- * replica overestimates the value's age. Its peers measure its downtimes in the same way (storage/core/downtimes.ts).
+ * replica overestimates the value's age. Its peers measure its downtimes in the same way (storage/core/downtimes.ts), and a copy of the
+ * value takes its age along.
  */
 
 import type { LinearizableRecord } from './linearizable-record.ts';
@@ -15,11 +16,13 @@ export interface ExpiryClock {
   readonly ageMs: (record: LinearizableRecord) => number;
   /** Returns true if no majority backs the cluster's time, which may then be far behind. */
   readonly isInDoubt?: () => boolean;
+  /** True if a tombstone may show that its value has expired. See `ClusterVersion.isUpgraded`. */
+  readonly marksTombstones?: boolean;
 }
 
 /**
  * Once a replica has stored a record for this long, the record also expires when the wall clock passes `expiresAt`. A replica
- * underestimates a record's age if it received the record late, or was down while no peer ran, which delays the expiry. This rule limits
+ * underestimates a record's age if it was down while no peer ran, which delays the expiry. This rule limits
  * that delay for long-lived values.
  */
 export const leaseMicrosMax = 3_600_000_000;

@@ -15,7 +15,10 @@ export interface LinearizableRecord {
   readonly revision: number;
   /** Microseconds since the Unix epoch, on the leader's clock. */
   readonly writtenAt: number;
-  /** The expiration time on the same clock as `writtenAt`, or undefined if there is no TTL. See `expiry.ts` for how it is used. */
+  /**
+   * The expiration time on the same clock as `writtenAt`, or undefined if there is no TTL. See `expiry.ts` for how it is used. From storage
+   * format 16 on, a tombstone has one if its value has expired.
+   */
   readonly expiresAt: number | undefined;
   /** The most recently applied requests. See `applied-requests.ts`. */
   readonly requests: Uint8Array;

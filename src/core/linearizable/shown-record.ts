@@ -23,7 +23,7 @@ export function shownRecord({ revision, writtenAt, expiresAt, value }: Lineariza
     clock: emptyClock,
     value: content?.value,
     writtenAt,
-    expiresAt,
+    expiresAt: value && expiresAt,
     requestId: undefined,
   };
   return { clock, versions: [version] };

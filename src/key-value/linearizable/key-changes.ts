@@ -45,6 +45,21 @@ export function replaceRejection(
     : rewriteRejection(state, content, node);
 }
 
+/**
+ * Returns an error if a put without a condition would make an expired value permanent. Its writer may have read that value while it was
+ * alive. A condition proves what the writer has read.
+ */
+export function blindPutRejection(
+  state: LinearizableRecord,
+  { expiry }: PutExpiry,
+  { ttlMs }: Bucket,
+): OperationError | undefined {
+  const hasExpired = state.value === undefined && state.expiresAt !== undefined;
+  if (!hasExpired || expiry?.$case !== 'keepExpiry' || ttlMs !== undefined) return undefined;
+  const problem = 'the value has expired, so there is no expiration time to keep; set a TTL or a condition';
+  return new OperationError({ kind: 'conflict', record: shownRecord(state), problem });
+}
+
 export function putValue(
   state: LinearizableRecord,
   content: Uint8Array,

@@ -66,7 +66,10 @@ export class ExpiredValues {
     const reclaimed = reclaimedRecord(decodeRecord(bytes));
     if (reclaimed === undefined) return await this.#dismiss(entry);
     if (!tombstones.hasLivedOut(place, bytes)) return false;
-    if (reclaimed.state !== undefined || reclaimed.versions.some(({ lifetime }) => lifetime !== undefined)) {
+    if (
+      reclaimed.state !== undefined ||
+      reclaimed.versions.some(({ keptSince }) => keptSince !== undefined)
+    ) {
       if (!(await this.#isUpToDate(place, reclaimed.clock))) return false;
       held = replica.pending.newest(place, true);
       if (held.kind !== 'found' || !equalBytes(held.bytes, bytes)) return false;

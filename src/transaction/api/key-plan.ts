@@ -21,7 +21,12 @@ import {
 import { ItemStatus, type Key } from '../../gen/kindred/v1/types.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import { itemStatusOf } from '../../grpc-server/status.ts';
-import { putRejection, putValue, updatedValue } from '../../key-value/linearizable/key-changes.ts';
+import {
+  blindPutRejection,
+  putRejection,
+  putValue,
+  updatedValue,
+} from '../../key-value/linearizable/key-changes.ts';
 import { conditionOf } from '../../key-value/linearizable/linearizable-options.ts';
 import { type NamedKey, namedKey } from '../../key-value/named-key.ts';
 import type { OperationDependencies } from '../../key-value/operation.ts';
@@ -158,6 +163,7 @@ function planOf(
 ): KeyPlan {
   const mustBeAbsent =
     bucket.blindWrite === 'reject' && tests.length === 0 && mutation?.op?.$case !== 'update';
+  const blindPut = tests.length === 0 && mutation?.op?.$case === 'put' ? mutation.op.value : undefined;
   const [condition] = checks.flatMap((at) => {
     const { test } = request.checks[at] as Check;
     return test?.$case === 'condition' && test.value.test?.$case === 'revision'
@@ -186,7 +192,8 @@ function planOf(
           invalid('key', 'already exists, and its bucket rejects blind writes; add a check for this key'),
           node,
         );
-      const changed = change(state, stamp, nowMicros);
+      const changed =
+        (blindPut && blindPutRejection(state, blindPut, bucket)) ?? change(state, stamp, nowMicros);
       return changed instanceof OperationError ? rejected(changed, node) : { changed };
     },
   };

@@ -1,5 +1,6 @@
 /** Evaluates transactions in order, each on the results of the earlier ones, and collects their records for one journal entry. */
 
+import { expires } from '../../core/linearizable/expiry.ts';
 import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import type { OwnHistory, ShownHistory } from '../../core/linearizable/request-history.ts';
 import { findReceipt, listedBody, receipts, withReceipt } from '../../linearizable/core/key-receipt.ts';
@@ -147,7 +148,7 @@ export class StagedEntry<Used extends Led> {
 
 /** Returns false for a state that only two-phase commit can handle, even once the key is unlocked. */
 export function isPlain(state: LinearizableRecord, condition: Condition | undefined): boolean {
-  if (state.lease !== undefined || state.expiresAt !== undefined) return false;
+  if (state.lease !== undefined || expires(state)) return false;
   // Another acceptor may know the revision that the condition expects. See `reconcileFloors`.
   if (state.stamp === 0 && condition !== undefined && !holds(condition, state)) return false;
   return (state.value?.length ?? 0) <= journaledBytesMax;

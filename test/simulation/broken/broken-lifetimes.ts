@@ -25,8 +25,21 @@ export const brokenLifetimes: readonly BrokenVersion[] = [
     patches: [
       {
         file: 'src/core/causality/kept-expiry.ts',
-        was: 'isUpgraded !== true && kept.lifetime === undefined',
+        was: 'isUpgraded !== true && kept.keptSince === undefined',
         becomes: 'true',
+      },
+    ],
+  },
+  {
+    name: 'touch-leaves-with-its-value',
+    bug: 'A delete or a put drops the last touch, so a racing put that keeps the expiry misses it.',
+    repeats: 'Release 0.8.0',
+    caughtBy: 'src/core/causality/kept-expiry.test.ts',
+    patches: [
+      {
+        file: 'src/core/causality/coordinated-write.ts',
+        was: 'lastTouch: lastTouchOf(local)',
+        becomes: 'lastTouch: undefined',
       },
     ],
   },
