@@ -196,7 +196,8 @@ export class ReadRun {
 
   #responded(node: NodeId, response: ReplicaReadResponse): void {
     if (this.#finished) return;
-    if (response.kind !== 'failed' && response.state === 'rebuilding') this.#core.distrust(node);
+    if (response.kind !== 'failed' && (response.state === 'rebuilding' || response.state === 'regional'))
+      this.#core.distrust(node, response.state);
     switch (response.kind) {
       case 'record':
         this.#record(node, response);

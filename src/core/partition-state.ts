@@ -1,27 +1,34 @@
 /** How far a quorum can rely on one partition of a store. repair/store-state.ts decides the state, and every read or merge returns it. */
 
-import { quorumOf } from './consistency-level.ts';
+import { quorumOf, type ResponseGroup } from './consistency-level.ts';
 import type { PartitionId } from './identity.ts';
 import type { OwnerClass } from './layout/owner-class.ts';
 
 /**
  * - `complete`: the partition has every write that its node has acknowledged and that still exists.
  * - `provisional`: it is probably complete, or the operator accepts the risk. Reads rely on it, but backups don't.
+ * - `regional`: it has synced with the replicas in its own region, so only that region's quorum can rely on it.
  * - `rebuilding`: another replica may have the only copy of such a write, so a response doesn't show that a write is absent. Some
  *   replica may not know this store yet, and would trust its predecessor, so an acknowledgment doesn't make a write safe either.
  * - `empty`: it spans regions and may lack everything, so it rejects reads at every level.
  *
  * Whether a store votes on linearizable keys is a separate question (cluster-map/voting-stores.ts).
  */
-export type PartitionState = 'complete' | 'provisional' | 'rebuilding' | 'empty';
+export type PartitionState = 'complete' | 'provisional' | 'regional' | 'rebuilding' | 'empty';
 
 /** A replica's response to a read or a merge. To keep the usual response small, it omits the state `complete`. */
 export interface StatedResponse {
   readonly state?: PartitionState | undefined;
 }
 
-export function isReliable(state: PartitionState = 'complete'): boolean {
-  return state === 'complete' || state === 'provisional';
+/** `isRegional` is true if the quorum consists of replicas in one region. */
+export function isReliable(state: PartitionState = 'complete', isRegional = false): boolean {
+  return state === 'complete' || state === 'provisional' || (state === 'regional' && isRegional);
+}
+
+export function areRegional(groups: readonly ResponseGroup[]): boolean {
+  for (const { region } of groups) if (region === undefined) return false;
+  return true;
 }
 
 /** Returns true if the responses from a group of `replicas` include every write that a quorum has acknowledged and that still exists. */

@@ -11,6 +11,7 @@ export interface StateFields {
 export const stateFields: Readonly<Record<PartitionState, StateFields>> = {
   complete: {},
   provisional: { state: StateNumber.PARTITION_STATE_PROVISIONAL },
+  regional: { state: StateNumber.PARTITION_STATE_REGIONAL },
   rebuilding: { state: StateNumber.PARTITION_STATE_REBUILDING },
   empty: { state: StateNumber.PARTITION_STATE_EMPTY },
 };
@@ -22,6 +23,8 @@ export function stateIn({ state }: StateFields): PartitionState {
       return 'complete';
     case StateNumber.PARTITION_STATE_PROVISIONAL:
       return 'provisional';
+    case StateNumber.PARTITION_STATE_REGIONAL:
+      return 'regional';
     case StateNumber.PARTITION_STATE_EMPTY:
       return 'empty';
     default:

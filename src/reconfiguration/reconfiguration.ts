@@ -26,7 +26,7 @@ export interface ReconfigurationDependencies
     Pick<NodeContext, 'env' | 'clusterTime' | 'log' | 'layout' | 'store'> {
   readonly peers: Peers;
   readonly changePart: Pick<ChangePart, 'progress' | 'dropObsolete'>;
-  readonly storeSync: { respond(call: ReadChange, caller: NodeId): Partial<ChangeProgress> };
+  readonly storeSync: { respond(call: ReadChange, caller: NodeId): Promise<Partial<ChangeProgress>> };
 }
 
 export class Reconfiguration implements BackgroundService {
@@ -57,11 +57,11 @@ export class Reconfiguration implements BackgroundService {
     this.fetcher = new MapFetcher({ ...shared, keeper });
     this.calls = {
       ...keeper.calls(),
-      readChange: (call, { node }) => ({
+      readChange: async (call, { node }) => ({
         $case: 'changeProgress',
         value: {
+          ...(await storeSync.respond(call, node as NodeId)),
           ...changePart.progress,
-          ...storeSync.respond(call, node as NodeId),
           hasAcceptedMap: keeper.voter.accepted !== undefined,
         },
       }),

@@ -60,7 +60,7 @@ test('exchanges with other empty stores under an outdated configuration prove no
   expect(store.of(carts, first)).toBe('empty');
   proofs.add(nodeId('us1'), carts, 0, false);
   store.synced(nodeId('us1'), carts);
-  expect(store.of(carts, first)).toBe('provisional');
+  expect(store.of(carts, first)).toBe('rebuilding');
 });
 
 test('a store with records must sync if it missed the change that added the second region', () => {

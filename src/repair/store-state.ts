@@ -5,8 +5,8 @@
  * *predecessor*, another store of its node, acknowledged. Its partitions become complete when it has synced them with every other
  * replica, or when the members confirm that there was no predecessor.
  *
- * A partition that spans regions can't wait for every replica, so it is provisional once `RegionProofs.isSynced`. If the store started
- * without records, the partition is empty until then, because its whole region may have lost its disks.
+ * A region's quorum must work during a cut, so it waits only for that region's replicas. If the store started without records, a
+ * partition that spans regions is empty until `RegionProofs.isSynced`, because its whole region may have lost its disks.
  */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
@@ -66,8 +66,7 @@ export class StoreState implements PartitionStates {
   /** It stays `undefined` until the members span regions. */
   #regionSync: 'syncing' | 'synced' | undefined;
   #emptyClasses: ReadonlySet<OwnerClass> = new Set();
-  /** Caches `RegionProofs.isSynced` while the store is incomplete. */
-  #provenClasses: ReadonlySet<OwnerClass> = new Set();
+  #saved: Promise<void> = Promise.resolve();
 
   /** Throws EngineError. */
   constructor(dependencies: StoreStateDependencies, options: StoreStateOptions) {
@@ -96,12 +95,11 @@ export class StoreState implements PartitionStates {
     const others = layout.ownersOf(ownerClass, partition).replicas.filter((node) => node !== layout.self.id);
     const unsynced = others.filter((node) => !this.#exchanges.has(`${ownerClass} ${node}`));
     if (unsynced.length === 0) return 'complete';
-    const isSuspect =
-      this.#predecessor !== 'denied' || unsynced.some((node) => this.#mayKnowPredecessor(node));
-    const isLocal = (node: NodeId): boolean => layout.regionOf(node) === layout.region;
-    const mustWait =
-      others.every(isLocal) || (unsynced.some(isLocal) && !this.#provenClasses.has(ownerClass));
-    return isEnforced && isSuspect && mustWait ? 'rebuilding' : 'provisional';
+    const awaited = unsynced.filter(
+      (node) => this.#predecessor !== 'denied' || this.#mayKnowPredecessor(node),
+    );
+    if (!isEnforced || awaited.length === 0) return 'provisional';
+    return awaited.some((node) => layout.regionOf(node) === layout.region) ? 'rebuilding' : 'regional';
   }
 
   ofKey(recordKey: Uint8Array): PartitionState {
@@ -116,8 +114,8 @@ export class StoreState implements PartitionStates {
     let worst: PartitionState = 'complete';
     for (const partition of this.#isSettled ? [] : partitions) {
       const state = this.of(ownerClass, partition);
-      if (!isReliable(state)) return state;
-      if (state !== 'complete') worst = state;
+      if (!isReliable(state, true)) return state;
+      if (state !== 'complete' && worst !== 'regional') worst = state;
     }
     return worst;
   }
@@ -180,6 +178,11 @@ export class StoreState implements PartitionStates {
     if (replicaId === this.#deps.identity.replicaId && this.#predecessor !== 'known') this.#startRebuild();
   }
 
+  /** Resolves once a restart can't undo what `returned` has done. Rejects with EngineError. */
+  get saved(): Promise<void> {
+    return this.#saved;
+  }
+
   /** Records a successful exchange of all shared partitions under the current map. Its records must be on disk, where scans read. */
   synced(peer: NodeId, ownerClass: OwnerClass): void {
     if (!this.#isComplete) this.#exchanges.add(`${ownerClass} ${peer}`);
@@ -227,7 +230,8 @@ export class StoreState implements PartitionStates {
   }
 
   #save(marker: number): void {
-    this.#deps.saved.putCompleteStore(marker).catch(this.#deps.onError);
+    this.#saved = this.#deps.saved.putCompleteStore(marker);
+    this.#saved.catch(this.#deps.onError);
   }
 
   #hasCaughtUpWith(peer: NodeId): boolean {
@@ -277,8 +281,6 @@ export class StoreState implements PartitionStates {
       this.#regionSync = saved.syncState() ?? this.#firstRegionSync();
     if (this.#regionSync === 'syncing')
       this.#emptyClasses = new Set(this.#spanningClasses().filter((each) => !proofs.isSynced(each)));
-    if (this.#regionSync !== undefined && !this.#isComplete)
-      this.#provenClasses = new Set(layout.classNumbers.filter((each) => proofs.isSynced(each)));
   }
 
   #firstRegionSync(): 'syncing' | 'synced' {

@@ -23,7 +23,7 @@ import type { StoreState } from './store-state.ts';
 export interface StoreSyncDependencies extends Pick<NodeContext, 'env' | 'log' | 'layout' | 'store'> {
   readonly peers: Peers;
   readonly antiEntropy: Pick<AntiEntropy, 'compare' | 'compareSoon'>;
-  readonly exchanges: Pick<ExchangeLog, 'returnedStores' | 'storesOf'>;
+  readonly exchanges: Pick<ExchangeLog, 'returnedStores' | 'notified' | 'storesOf'>;
   readonly proofs: Pick<RegionProofs, 'of' | 'peersOf'>;
   readonly storeState: StoreState;
 }
@@ -68,12 +68,13 @@ export class StoreSync implements BackgroundService {
     return this.#tasks.stop();
   }
 
-  /** Serves the part of a peer's `readChange` call that is about stores. */
-  respond({ store, returnedStore }: ReadChange, caller: NodeId): Partial<ChangeProgress> {
+  /** Serves the part of a peer's `readChange` call that is about stores. Rejects with EngineError. */
+  async respond({ store, returnedStore }: ReadChange, caller: NodeId): Promise<Partial<ChangeProgress>> {
     const { layout, exchanges, storeState } = this.#deps;
     if (returnedStore !== undefined) {
       storeState.returned(returnedStore);
       if (this.#isStarted) this.#advance();
+      await storeState.saved;
     }
     const isRebuilding = !storeState.isComplete;
     if (store === undefined) return { isRebuilding };
@@ -122,10 +123,9 @@ export class StoreSync implements BackgroundService {
   }
 
   async #notify(peer: NodeId, returnedStore: number): Promise<void> {
-    const { returnedStores } = this.#deps.exchanges;
     this.#notifying.add(peer);
     const reply = await this.#call(peer, { returnedStore });
-    if (reply !== undefined && returnedStores.get(peer) === returnedStore) returnedStores.delete(peer);
+    if (reply !== undefined) this.#deps.exchanges.notified(peer, returnedStore);
     this.#notifying.delete(peer);
     this.#advance();
   }

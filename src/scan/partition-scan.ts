@@ -35,7 +35,7 @@ import {
 } from '../core/layout/key-range.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { isStatusKey } from '../core/linearizable/status-key.ts';
-import { isReliable } from '../core/partition-state.ts';
+import { areRegional, isReliable } from '../core/partition-state.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { sleep } from '../env/async.ts';
 import { digestName64 } from '../env/xxhash.ts';
@@ -300,8 +300,10 @@ export class PartitionScan<Read> {
       return 'other-map';
     if (pages.length < replicas.length) return 'failed';
     if (this.#content.replicas?.allowsIncomplete !== true) {
+      const isRegional = areRegional(owners.groups);
       for (const [at, { state = 'complete' }] of pages.entries()) {
-        const counts = this.#content.replicas === undefined ? isReliable(state) : state === 'complete';
+        const counts =
+          this.#content.replicas === undefined ? isReliable(state, isRegional) : state === 'complete';
         if (counts) this.#lacking.delete(replicas[at] as NodeId);
         else this.#lacking.add(replicas[at] as NodeId);
       }

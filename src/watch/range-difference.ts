@@ -26,6 +26,8 @@ export interface ComparedRange {
   readonly ownerClass: OwnerClass;
   readonly partitions: readonly PartitionId[];
   readonly range: RecordRange;
+  /** See `isReliable`. */
+  readonly isRegional?: boolean;
 }
 
 /** The result of one round trip. */
@@ -59,7 +61,7 @@ const groupedMin = 16;
 export async function* differingKeys(
   own: ReadPages,
   peer: ReadPages,
-  { ownerClass, partitions: all, range }: ComparedRange,
+  { ownerClass, partitions: all, range, isRegional }: ComparedRange,
   caller: string,
 ): AsyncGenerator<DifferingKeys | FailedPage> {
   let isPeerReliable = true;
@@ -73,7 +75,7 @@ export async function* differingKeys(
     const [mine, theirs] = await Promise.all([own(request), peer(request)]);
     if (mine.kind === 'failed') return mine;
     if (theirs.kind === 'failed') return theirs;
-    isPeerReliable &&= theirs.pages.every(({ state }) => isReliable(state));
+    isPeerReliable &&= theirs.pages.every(({ state }) => isReliable(state, isRegional));
     return mine.pages
       .slice(0, theirs.pages.length)
       .map((page, at) => [page, theirs.pages[at] as PartitionPage]);

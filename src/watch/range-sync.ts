@@ -12,7 +12,7 @@ import { requireLevel } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import { isInRange, type RecordRange } from '../core/layout/key-range.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
-import { isReliable, type PartitionStates } from '../core/partition-state.ts';
+import { areRegional, isReliable, type PartitionStates } from '../core/partition-state.ts';
 import { isSameProcess, type StoreProcess } from '../core/store-process.ts';
 import { type Semaphore, within } from '../env/async.ts';
 import type { ExchangeOutcome } from '../repair/anti-entropy/exchange-run.ts';
@@ -78,8 +78,11 @@ export async function syncRanges(
   const owners = [...new Set(compared.partitions.map((partition) => placement.replicas(partition)))];
   const { region } = strength;
   const regionOf = region === undefined ? undefined : layout.regionOf;
-  const groups = requireLevel(strength, { owners, regionOf, region }, 'read').groups.map(holdersNeeded);
-  const holders = new Map([[self, isReliable(storeState.worstOf(compared.ownerClass, compared.partitions))]]);
+  const readGroups = requireLevel(strength, { owners, regionOf, region }, 'read').groups;
+  const groups = readGroups.map(holdersNeeded);
+  const isRegional = areRegional(readGroups);
+  const ownState = storeState.worstOf(compared.ownerClass, compared.partitions);
+  const holders = new Map([[self, isReliable(ownState, isRegional)]]);
   const isSettled = (): boolean => unsettledGroups(groups, holders).length === 0;
   const untried = new Set(owners.flat());
   untried.delete(self);
@@ -90,13 +93,16 @@ export async function syncRanges(
   const start = (node: NodeId): void => {
     untried.delete(node);
     const partitions = compared.partitions.filter((each) => placement.replicas(each).includes(node));
-    const run = syncWithPeer(deps, node, { ...compared, partitions }, { ...request, isOver }).then(
-      (outcome) => {
-        running.delete(run);
-        if (typeof outcome === 'string') failures.add(outcome);
-        else holders.set(node, outcome.isReliable);
-      },
-    );
+    const run = syncWithPeer(
+      deps,
+      node,
+      { ...compared, partitions, isRegional },
+      { ...request, isOver },
+    ).then((outcome) => {
+      running.delete(run);
+      if (typeof outcome === 'string') failures.add(outcome);
+      else holders.set(node, outcome.isReliable);
+    });
     running.add(run);
   };
 

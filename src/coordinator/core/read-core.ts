@@ -48,6 +48,8 @@ export class ReadCore {
   #respondedBits = 0;
   #failedBits = 0;
   #distrustedBits = 0;
+  /** The distrusted replicas on which their own region's quorum can rely. */
+  #regionalBits = 0;
   /** In order of arrival. A short array is several times cheaper than a Map. */
   #responses: Response[] = [];
   /** This field and the next three are allocated lazily, because most reads don't need them. */
@@ -100,8 +102,9 @@ export class ReadCore {
   }
 
   /** Notes that a replica may have lost writes that it acknowledged. Call this before passing its response. */
-  distrust(node: NodeId): void {
+  distrust(node: NodeId, state: 'rebuilding' | 'regional'): void {
     this.#distrustedBits |= this.#bitOf(node);
+    if (state === 'regional') this.#regionalBits |= this.#bitOf(node);
   }
 
   /** Handles the failure of the latest read or repair request to a replica. */
@@ -161,10 +164,7 @@ export class ReadCore {
   /** Returns whether enough intact replicas in each group have responded. */
   hasResponses(groups: readonly ResponseGroup[]): boolean {
     const hasResponded = (node: NodeId): boolean => this.#hasResponded(node);
-    const isTrusted = (node: NodeId): boolean => this.#isTrusted(node);
-    return groups.every((group) =>
-      meetsGroup(group, countIn(group, hasResponded), countIn(group, isTrusted)),
-    );
+    return groups.every((group) => meetsGroup(group, countIn(group, hasResponded), this.#trustedIn(group)));
   }
 
   /** Returns whether the replica's record equals the record merged from all responses. */
@@ -264,9 +264,9 @@ export class ReadCore {
    * describe the first group.
    */
   get shortfall(): Shortfall {
-    const isTrusted = (node: NodeId): boolean => this.#isTrusted(node);
-    const group = lackingGroup(this.#groups, isTrusted) ?? (this.#groups[0] as ResponseGroup);
-    return shortfallOf(group, countIn(group, isTrusted));
+    const lacking = this.#groups.find((each) => this.#trustedIn(each) < each.responses);
+    const group = lacking ?? (this.#groups[0] as ResponseGroup);
+    return shortfallOf(group, this.#trustedIn(group));
   }
 
   /** The replicas that responded, but may have lost writes. */
@@ -366,8 +366,9 @@ export class ReadCore {
     return (this.#respondedBits & this.#bitOf(node)) !== 0;
   }
 
-  #isTrusted(node: NodeId): boolean {
-    return (this.#respondedBits & ~this.#distrustedBits & this.#bitOf(node)) !== 0;
+  #trustedIn(group: ResponseGroup, bits = this.#respondedBits): number {
+    const trusted = bits & (~this.#distrustedBits | (group.region === undefined ? 0 : this.#regionalBits));
+    return countIn(group, (node) => (trusted & this.#bitOf(node)) !== 0);
   }
 
   #merge(): Held {
@@ -427,7 +428,7 @@ export class ReadCore {
     const group = this.#groups[at] as ResponseGroup;
     const inGroup = bits & this.#bitsOfGroup(at);
     if (this.#distrustedBits === 0) return countBits(inGroup) < group.responses;
-    return !meetsGroup(group, countBits(inGroup), countBits(inGroup & ~this.#distrustedBits));
+    return !meetsGroup(group, countBits(inGroup), this.#trustedIn(group, inGroup));
   }
 
   #bitsOfGroup(at: number): number {

@@ -22,7 +22,7 @@ import {
 import type { ReplicaFailure, ReplicaFailureReason } from '../../core/failure.ts';
 import { type OperationError, type Shortfall, shortfallOf, unmetLevel } from '../../core/failure.ts';
 import type { NodeId } from '../../core/identity.ts';
-import { isReliable, type PartitionState } from '../../core/partition-state.ts';
+import { areRegional, isReliable, type PartitionState } from '../../core/partition-state.ts';
 import { meetsGroup } from './read-responses.ts';
 import { replaceable } from './regional-handoff.ts';
 
@@ -113,7 +113,7 @@ export class WriteCore {
     this.#ackedBits |= bit;
     if (synced) this.#syncedBits |= bit;
     if (isOutranked) this.#outrankedBits |= bit;
-    if (!isReliable(state)) this.#distrustedBits |= bit;
+    if (!isReliable(state, areRegional(this.#options.groups))) this.#distrustedBits |= bit;
     // Stop counting the replica's hint, or the replica would count twice.
     this.#hintedBits &= ~bit;
     this.#forget(node);

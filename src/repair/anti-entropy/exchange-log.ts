@@ -99,7 +99,7 @@ function digestOf(map: ClusterMap): Uint8Array {
 export class ExchangeLog {
   /** Counts the exchanges that tombstone collection has relied on. */
   readonly counters: { reliedOn: number } = { reliedOn: 0 };
-  /** The peers that are back on an earlier store, with its replica ID. repair/store-sync.ts notifies and removes them. */
+  /** The peers that are back on an earlier store, with its replica ID. repair/store-sync.ts notifies them, and calls `notified`. */
   readonly returnedStores: Map<NodeId, number> = new Map();
   readonly #deps: ExchangeLogDependencies;
   readonly #graceMs: number;
@@ -266,7 +266,7 @@ export class ExchangeLog {
       }
       if (ever.length === before.length) continue;
       this.#knownStoreIds.set(node, ever.slice(-storesMax));
-      stored.push(this.#deps.store.putStores(node, ever.slice(-storesMax)));
+      stored.push(this.#saveStores(node));
     }
     await Promise.all(stored);
   }
@@ -397,7 +397,21 @@ export class ExchangeLog {
     else this.returnedStores.delete(node);
     const now = [...ever.filter((each) => each !== replicaId), replicaId].slice(-storesMax);
     this.#knownStoreIds.set(node, now);
-    this.#deps.store.putStores(node, now).catch(this.#deps.onError);
+    this.#saveStores(node).catch(this.#deps.onError);
+  }
+
+  /** Notes that the node has durably stored the notice about its returned store. */
+  notified(node: NodeId, replicaId: number): void {
+    if (this.returnedStores.get(node) !== replicaId) return;
+    this.returnedStores.delete(node);
+    this.#saveStores(node).catch(this.#deps.onError);
+  }
+
+  /** A returned store is saved as the oldest until it has been notified, so that this node recognizes it again after a restart. */
+  #saveStores(node: NodeId): Promise<void> {
+    const returned = this.returnedStores.get(node);
+    const stores = this.storesOf(node).filter((id) => id !== returned);
+    return this.#deps.store.putStores(node, returned === undefined ? stores : [returned, ...stores]);
   }
 
   #keep(peer: Peer, kept: PeerExchanges, sync = false): void {

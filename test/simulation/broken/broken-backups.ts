@@ -103,8 +103,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [
       {
         file: 'src/scan/partition-scan.ts',
-        was: "isReliable(state) : state === 'complete';",
-        becomes: 'isReliable(state) : true;',
+        was: "isReliable(state, isRegional) : state === 'complete';",
+        becomes: 'isReliable(state, isRegional) : true;',
       },
     ],
   },

@@ -5,7 +5,7 @@
 import { expect, test } from 'vitest';
 import { ConsistencyLevel, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
 import { at, collect, names } from './harness/requests.ts';
-import { locks, noAntiEntropy } from './harness/settings.ts';
+import { localBucket, locks, noAntiEntropy } from './harness/settings.ts';
 import { type ClusterOptions, SimulatedCluster } from './harness/simulated-cluster.ts';
 
 const keys = names(6);
@@ -20,10 +20,12 @@ async function afterLoss(options: ClusterOptions = {}): Promise<SimulatedCluster
   return cluster;
 }
 
-async function scanned(cluster: SimulatedCluster, via: string): Promise<number> {
-  const responses = await collect(
-    cluster.node(via).keyValue.scan({ range: {}, options: at('quorum').options }),
-  );
+async function scanned(
+  cluster: SimulatedCluster,
+  via: string,
+  level: Parameters<typeof at>[0] = 'quorum',
+): Promise<number> {
+  const responses = await collect(cluster.node(via).keyValue.scan({ range: {}, options: at(level).options }));
   return responses.flatMap(({ rows }) => rows).length;
 }
 
@@ -193,4 +195,71 @@ test('quorum reads rely on a returned disk again once it has synced', async () =
   await cluster.kill('n1');
   await cluster.restart('n3');
   expect(await cluster.get('n2', 'k')).toEqual(['v']);
+});
+
+test('a returned disk learns of its successor although its peer has restarted since they met', async () => {
+  const cluster = await SimulatedCluster.start();
+  const { disk } = cluster.node('n3');
+  await cluster.advance(2_000);
+  await cluster.stop('n3');
+  const unmounted = disk.copy();
+  disk.wipe();
+  await cluster.start('n3');
+  await cluster.advance(15_000);
+  await cluster.kill('n2');
+  await cluster.put('n3', 'k', 'v');
+  await cluster.stop('n1', 'n3');
+  disk.restore(unmounted, { keepsMarks: true });
+  // The power fails after n2 has recorded the meeting, and before the notice has reached the disk of n3.
+  await cluster.start('n3');
+  await cluster.advance(2_000);
+  disk.hold();
+  const durable = disk.copy();
+  await cluster.start('n2');
+  await cluster.advance(200);
+  await cluster.powerOff('n2', 'n3');
+  disk.release();
+  disk.restore(durable, { keepsMarks: true });
+  await cluster.start('n2', 'n3');
+  await cluster.advance(1_000);
+  await expect(cluster.get('n2', 'k')).rejects.toThrow(/1 of 2 required replicas responded/);
+});
+
+test('a local quorum relies on a new store only once it has synced with its own region', async () => {
+  const regions = { eu: 3, us: 3 };
+  const cluster = await SimulatedCluster.start({ regions, buckets: [localBucket('default', regions)] });
+  await cluster.kill('eu3', 'us');
+  await cluster.put('eu1', 'k', 'v');
+  await cluster.kill('eu2');
+  await cluster.wipe('eu1');
+  await cluster.start('us', 'eu1', 'eu3');
+  await cluster.advance(15_000);
+  await expect(cluster.get('eu3', 'k')).rejects.toThrow('eu1 has a new data directory');
+
+  await cluster.kill('us');
+  await cluster.start('eu2');
+  await cluster.advance(15_000);
+  await cluster.kill('eu2');
+  expect(await cluster.get('eu3', 'k')).toEqual(['v']);
+  await cluster.put('eu3', 'k', 'w');
+  expect(await scanned(cluster, 'eu3', 'local-quorum')).toBe(1);
+});
+
+test('a quorum of all regions relies on a new store only once it has synced with all of them', async () => {
+  const regions = { eu: 2, us: 2, ap: 1 };
+  const cluster = await SimulatedCluster.start({ regions, buckets: [{ name: 'default', copies: regions }] });
+  await cluster.kill('eu2', 'ap');
+  await cluster.put('eu1', 'k', 'v');
+  await cluster.kill('us');
+  await cluster.wipe('eu1');
+  await cluster.start('eu', 'ap');
+  await cluster.advance(15_000);
+  await expect(cluster.get('eu2', 'k')).rejects.toThrow(/2 of 3 required replicas responded/);
+  await expect(cluster.put('eu2', 'k', 'w')).rejects.toThrow('eu1 has a new data directory');
+  await expect(scanned(cluster, 'eu2')).rejects.toThrow('replicas');
+
+  await cluster.start('us');
+  await cluster.advance(15_000);
+  await cluster.kill('us');
+  expect(await cluster.get('eu2', 'k')).toEqual(['v']);
 });

@@ -92,7 +92,7 @@ export class ReconfiguringCluster {
       set: (key, value) => void this.#gossip.set(`${id} ${key}`, value),
       get: (peer, key) => this.#gossip.get(`${peer} ${key}`),
     });
-    replace(node.storeSync, { respond: () => ({ isRebuilding: false }) });
+    replace(node.storeSync, { respond: async () => ({ isRebuilding: false }) });
     replace(node.changePart, {
       get progress() {
         return progressOf(member);
