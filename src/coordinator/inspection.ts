@@ -5,7 +5,7 @@ import { countIn, type ResponseGroup } from '../core/consistency-level.ts';
 import { type ReplicaFailure, reportedReason, type Shortfall, shortfallOf } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import { decodeShownRecord } from '../core/linearizable/shown-record.ts';
-import { isReliable } from '../core/partition-state.ts';
+import { areRegional, isReliable } from '../core/partition-state.ts';
 import type { Slowness } from '../core/slowness.ts';
 import { crc32 } from '../env/crc32.ts';
 import { isImported, type LookupResponse, type LookupResponses } from './core/attempt-lookup.ts';
@@ -134,7 +134,7 @@ export async function askForWrite(
         reliable.add(client.node);
       } else {
         if (response.state !== 'empty') responses.set(client.node, response);
-        if (isReliable(response.state)) reliable.add(client.node);
+        if (isReliable(response.state, areRegional(groups))) reliable.add(client.node);
         else failures.push({ node: client.node, reason: 'syncing' });
       }
       decide();

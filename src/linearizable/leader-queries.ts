@@ -41,6 +41,7 @@ export function withoutAcceptors<Result>(steps: Asking<Result>): Result {
 export function queriesOf(
   call: Exclude<AcceptorsCall, { readonly kind: 'wait' }>,
   round: number,
+  ageOfValue: (record: Uint8Array) => number | undefined,
 ): (store: number) => AskedAcceptor['query'] {
   switch (call.kind) {
     case 'read':
@@ -53,9 +54,13 @@ export function queriesOf(
     case 'write': {
       const { mends } = call;
       const record = encodeLinearizableRecord(call.record, crc32);
+      // Only a rewrite has a value that is older than its record.
+      const ownAgeMs = call.record.stamp === call.record.revision ? undefined : ageOfValue(record);
+      const ageMs = Math.max(ownAgeMs ?? 0, call.ageMs ?? 0) || undefined;
       return (store) => ({
         kind: 'store',
         record,
+        ageMs,
         mends: mends?.acceptor === store ? mends.corruptionId : 0,
       });
     }

@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { partial } from '../../test/support/fakes/partial.ts';
 import { adoptMap, wiredNode } from '../../test/support/services/wired-node.ts';
 import { MalformedError } from '../core/binary.ts';
@@ -129,7 +129,7 @@ function acceptorAfterReadErrors() {
     journal: partial({ listingsOf: () => [] }),
     mapVersion: () => 1,
     requests: { has: () => false, lookUp: () => ({ found: undefined, gaps: [] }), add: () => {} },
-    ...{ crc32, roundsFrom: () => 0, ageMs: () => 0, startedAtMicros: 1 },
+    ...{ crc32, roundsFrom: () => 0, ageMs: () => 0, inheritAge: vi.fn(), startedAtMicros: 1 },
   });
   const store = (name: string, counter: number) =>
     acceptor.response(keyOf(name), { kind: 'store', record: recordOf(1, counter), mends: 0 }).outcome;

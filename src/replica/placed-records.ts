@@ -5,6 +5,7 @@ import { MalformedError } from '../core/binary.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
+import { isLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import { digest64, digestOfHash } from '../env/xxhash.ts';
 import { Origin, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import { type CallOf, type ReplyBody, replicaError } from '../peer-link/peer-calls.ts';
@@ -17,7 +18,7 @@ import type { PlacedKey, Replica } from './replica.ts';
 export interface PlacedRecordsDependencies extends Pick<NodeContext, 'layout' | 'keyHash64'> {
   readonly replica: Replica;
   /** The records of linearizable buckets. */
-  readonly acceptor: Pick<LinearizableRecords, 'take'>;
+  readonly acceptor: Pick<LinearizableRecords, 'take' | 'ageOfValue'>;
   /** Returns true if the record is a tombstone that may be garbage-collected at any time. Reads must report it as absent. */
   readonly isCollectable: (place: PlacedKey, record: Uint8Array) => boolean;
   /**
@@ -91,7 +92,7 @@ export class PlacedRecords {
     const place = this.place(recordKey);
     if (place.bucket.conflictPolicy !== 'linearizable')
       return await this.#deps.replica.merge(place, record, options);
-    const { outcome, stored } = this.#take(place, record);
+    const { outcome, stored } = this.#take(place, record, options);
     await stored;
     return outcome;
   }
@@ -102,7 +103,7 @@ export class PlacedRecords {
     options: MergeOptions,
   ): ReturnType<Replica['queueMerge']> {
     const place = this.place(recordKey);
-    if (place.bucket.conflictPolicy === 'linearizable') return this.#take(place, record);
+    if (place.bucket.conflictPolicy === 'linearizable') return this.#take(place, record, options);
     return this.#deps.replica.queueMerge(place, record, options);
   }
 
@@ -113,9 +114,23 @@ export class PlacedRecords {
       : this.#deps.replica.queueNew(place, record);
   }
 
-  #take({ recordKey, partition, bucket }: PlacedKey, record: Uint8Array): Queued<MergedRecord> {
+  /** See `LinearizableRecords.ageOfValue`. */
+  ageOfValue(recordKey: Uint8Array, record: Uint8Array): number | undefined {
+    if (!isLinearizableRecord(record)) return undefined;
+    const { partition, bucket } = this.place(recordKey);
+    return this.#deps.acceptor.ageOfValue(
+      { recordKey, partition, ownerClass: stableClassOf(bucket) },
+      record,
+    );
+  }
+
+  #take(
+    { recordKey, partition, bucket }: PlacedKey,
+    record: Uint8Array,
+    { ageMs }: MergeOptions,
+  ): Queued<MergedRecord> {
     const place = { recordKey, partition, ownerClass: stableClassOf(bucket) };
-    const { outcome, stored } = this.#deps.acceptor.take(place, record);
+    const { outcome, stored } = this.#deps.acceptor.take(place, record, ageMs);
     // Report the rejection as corruption, so that the sender asks the leader to rewrite the key.
     if (outcome === 'rejected') return { outcome: { kind: 'corrupt' }, stored };
     return { outcome: { kind: 'merged', changed: outcome === 'stored', synced: true }, stored };
@@ -169,7 +184,7 @@ export function replicaCalls(records: PlacedRecords): Pick<PeerCallHandlers, 're
           const { record } = stored;
           const value = digestOnly
             ? { found: true, record: nothing, digest: digest64(record) }
-            : { found: true, record, digest: nothing };
+            : { found: true, record, digest: nothing, ageMs: records.ageOfValue(key, record) };
           return { $case: 'stored', value };
         }
       }
@@ -184,9 +199,16 @@ export function replicaCalls(records: PlacedRecords): Pick<PeerCallHandlers, 're
         const message = 'the hint may be older than deletions that this replica has garbage-collected';
         return replicaError(ReplicaError_Kind.KIND_OUTDATED, message);
       }
-      const { sync, origin } = call;
+      const { sync, origin, ageMs } = call;
       const unread = origin === Origin.ORIGIN_HINT || origin === Origin.ORIGIN_ANTI_ENTROPY;
-      const options = { sync, restoreCorrupt, mapVersion, unread, isWrite: origin === Origin.ORIGIN_WRITE };
+      const options = {
+        sync,
+        restoreCorrupt,
+        mapVersion,
+        unread,
+        ageMs,
+        isWrite: origin === Origin.ORIGIN_WRITE,
+      };
       const queued = records.queueMerge(call.key, call.record, options);
       return queued instanceof Promise
         ? queued.then((later) => responseToMerge(call, later))

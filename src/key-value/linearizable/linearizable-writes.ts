@@ -23,7 +23,13 @@ import type { NamedKey } from '../named-key.ts';
 import { hasRequestId, type OperationRun } from '../operation.ts';
 import { expiryFromNow } from '../request-time.ts';
 import { encodeValue } from '../stored-value.ts';
-import { deleteRejection, putRejection, putValue, rewriteRejection } from './key-changes.ts';
+import {
+  blindPutRejection,
+  deleteRejection,
+  putRejection,
+  putValue,
+  rewriteRejection,
+} from './key-changes.ts';
 import { bodySum, expiresAt, type WriteChoices, writeChoices } from './linearizable-options.ts';
 import { stateResponse } from './linearizable-reads.ts';
 
@@ -49,6 +55,7 @@ export async function putLinearizable(
   let error: OperationError | undefined;
   const change = (state: LinearizableRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
     error = putRejection(state, content, key.bucket, node);
+    if (choices.condition === undefined) error ??= blindPutRejection(state, request, key.bucket);
     return error === undefined ? putValue(state, content, request, key.bucket, nowMicros) : undefined;
   };
   const { condition, mark, isRetry, mayBeLate, mayBeRetry } = choices;

@@ -5,9 +5,9 @@
 
 import { meetsMajorities } from '../../core/cluster-map/acceptor-groups.ts';
 import { idLength } from '../../core/linearizable/applied-requests.ts';
-import { type ExpiryClock, expires, keepsAge, mayBeOlder } from '../../core/linearizable/expiry.ts';
+import { type ExpiryClock, expires, mayBeOlder } from '../../core/linearizable/expiry.ts';
 import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
-import type { Asking, ShownState } from './key-agreement.ts';
+import { type Asking, greatestAgeMs, type ShownState } from './key-agreement.ts';
 import type { Leadership } from './leadership.ts';
 
 /**
@@ -29,10 +29,4 @@ export function* withGreatestAge(
       meetsMajorities(groups, (store) => shown.some(({ acceptor }) => acceptor === store)));
   const shown = yield { kind: 'recall', id: new Uint8Array(idLength), isEnough, isBrief: true };
   return shown && { ...own, ageMs: (asked) => Math.max(own.ageMs(asked), greatestAgeMs(asked, shown)) };
-}
-
-/** Ignores the acceptors that hold another value or have missed a renewal. */
-function greatestAgeMs(asked: LinearizableRecord, shown: readonly ShownState[]): number {
-  const holders = shown.filter(({ record }) => record !== undefined && keepsAge(record, asked));
-  return Math.max(0, ...holders.map(({ ageMs = 0 }) => ageMs));
 }

@@ -14,6 +14,7 @@ import {
 } from '../../core/cluster-map/acceptor-groups.ts';
 import { roundOf } from '../../core/cluster-map/stamp.ts';
 import { idLength } from '../../core/linearizable/applied-requests.ts';
+import { expires, keepsAge } from '../../core/linearizable/expiry.ts';
 import { absentSince, type LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import type { HistoryLookup } from '../../core/linearizable/request-history.ts';
 import type { Leadership, LedKey } from './leadership.ts';
@@ -42,6 +43,8 @@ export type AcceptorsCall =
       readonly record: LinearizableRecord;
       /** Set if this write repairs a corrupt record. The acceptor must have reported the corruption before `record` was created. */
       readonly mends: ReportedCorruption | undefined;
+      /** A lower bound on the age of the record's value. The leader's own store may know a greater one. */
+      readonly ageMs?: number | undefined;
     }
   | { readonly kind: 'remove'; readonly record: LinearizableRecord }
   | { readonly kind: 'raise-floor'; readonly floor: number }
@@ -95,7 +98,7 @@ export interface ShownState {
   readonly record: LinearizableRecord | undefined;
   /** Set only in a response to `recall`. */
   readonly history?: HistoryLookup | undefined;
-  /** In a response to `recall`, how long the acceptor has stored an expiring value. */
+  /** In a response to `read` or `recall`, a lower bound on the age of an expiring value. */
   readonly ageMs?: number | undefined;
   /** What the acceptor's journal entries say about the key, if the query asked for that. */
   readonly listings?: readonly { readonly origin: number; readonly stamp: number }[] | undefined;
@@ -131,6 +134,12 @@ export function floorOf(shown: readonly ShownState[]): number {
   return greatest;
 }
 
+/** Ignores the acceptors that hold another value or have missed a renewal. */
+export function greatestAgeMs(asked: LinearizableRecord, shown: readonly ShownState[]): number {
+  const holders = shown.filter(({ record }) => record !== undefined && keepsAge(record, asked));
+  return Math.max(0, ...holders.map(({ ageMs = 0 }) => ageMs));
+}
+
 /** Returns the newest state of the key, or `undefined` if too few acceptors responded. */
 export function* latestState({ groups }: Leadership, key: LedKey): Asking<LinearizableRecord | undefined> {
   if (key.latest !== undefined) return key.latest;
@@ -139,6 +148,8 @@ export function* latestState({ groups }: Leadership, key: LedKey): Asking<Linear
   if (shown === undefined || key.latest !== undefined) return shown && key.latest;
   const newest = newestOf(groups, shown);
   key.latest = stateOf(newest, shown);
+  if (key.latest !== undefined && expires(key.latest))
+    key.read = { record: key.latest, ageMs: greatestAgeMs(key.latest, shown) };
   // A key without a record is in its initial state, which doesn't need to be stored.
   if (newest.isCommitted || newest.stamp === 0) key.committed = newest.stamp;
   return key.latest;
@@ -169,7 +180,9 @@ export function* writeRecord(
 ): Asking<boolean> {
   key.latest = record;
   key.writing = record;
-  const responses = yield { kind: 'write', record, mends };
+  const isSameValue =
+    key.read !== undefined && record.intent === undefined && keepsAge(key.read.record, record);
+  const responses = yield { kind: 'write', record, mends, ageMs: isSameValue ? key.read?.ageMs : undefined };
   if (key.writing === record) key.writing = undefined;
   if (responses === undefined) return false;
   if (record.stamp > key.committed) key.committed = record.stamp;

@@ -73,7 +73,7 @@ test('rewrites an uncommitted record with a new version number before returning 
   const responses = [[shownBy(1, found), shownBy(3, undefined)], []];
   const { asked, served } = play(new Leadership(2, groups), read, responses);
   const record = { ...found, stamp: stampOf(2, 1) };
-  expect(asked).toEqual([{ kind: 'read' }, { kind: 'write', record, mends: undefined }]);
+  expect(asked).toEqual([{ kind: 'read' }, { kind: 'write', record, mends: undefined, ageMs: 0 }]);
   expect(served).toMatchObject({ kind: 'unchanged', state: { revision: found.revision } });
 });
 

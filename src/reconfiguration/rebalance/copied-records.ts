@@ -12,6 +12,7 @@ import { compareBytes } from '../../core/bytes.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { leafOf, PartitionTree } from '../../core/merkle-tree.ts';
+import type { RangeEntry } from '../../gen/kindred/peer/v1/peer.ts';
 import type { ReplicaTrees } from '../../repair/anti-entropy/replica-trees.ts';
 import type { PlacedRecords } from '../../replica/placed-records.ts';
 
@@ -36,31 +37,32 @@ export class CopiedRecords {
   }
 
   /** Resolves when the records are stored, without an fsync. Rejects with EngineError, or MalformedError for an invalid record. */
-  async store(entries: readonly { readonly key: Uint8Array; readonly record: Uint8Array }[]): Promise<void> {
+  async store(entries: readonly RangeEntry[]): Promise<void> {
     /** The pending disk writes. A set removes duplicates, because records in the same batch share one promise. */
     const stored = new Set<Promise<unknown> | undefined>();
-    for (const { key, record } of entries) {
+    for (const entry of entries) {
+      const { key } = entry;
       // Copy the key out of the message buffer, because the key may be needed after that buffer is released.
       const recordKey = allocateBytes(key.length);
       recordKey.set(key);
-      stored.add(this.#queue(recordKey, record));
+      stored.add(this.#queue(recordKey, entry));
     }
     await Promise.all(stored);
   }
 
   /** Checks the trees and queues the record in one synchronous step. Resolves when the record is stored. */
-  #queue(recordKey: Uint8Array, record: Uint8Array): Promise<unknown> | undefined {
+  #queue(recordKey: Uint8Array, entry: RangeEntry): Promise<unknown> | undefined {
     const { layout, keyHash64, records } = this.#deps;
     const isNext = this.#last === undefined || compareBytes(this.#last, recordKey) < 0;
     this.#last = recordKey;
     const tree = isNext ? this.#treeOf(recordKey) : undefined;
-    if (tree === undefined) return this.#merge(recordKey, record, false);
+    if (tree === undefined) return this.#merge(recordKey, entry, false);
     const leaf = leafOf(keyHash64(recordKey), layout.partitions);
     const copied = this.#copied.get(tree) ?? new PartitionTree();
     this.#copied.set(tree, copied);
     const [now, known] = [tree.leaf(leaf), copied.leaf(leaf)];
-    if (now.high !== known.high || now.low !== known.low) return this.#merge(recordKey, record, false);
-    const stored = records.queueNew(recordKey, record) ?? this.#merge(recordKey, record, true);
+    if (now.high !== known.high || now.low !== known.low) return this.#merge(recordKey, entry, false);
+    const stored = records.queueNew(recordKey, entry.record) ?? this.#merge(recordKey, entry, true);
     const then = tree.leaf(leaf);
     copied.toggle(leaf, { high: known.high ^ then.high, low: known.low ^ then.low });
     return stored;
@@ -75,8 +77,8 @@ export class CopiedRecords {
       : trees.treesOf(this.#partition)?.[trees.ownerClasses.indexOf(ownerClass)];
   }
 
-  #merge(recordKey: Uint8Array, record: Uint8Array, isNew: boolean): Promise<unknown> | undefined {
-    const queued = this.#deps.records.queueMerge(recordKey, record, { ...mergeOptions, isNew });
+  #merge(recordKey: Uint8Array, { record, ageMs }: RangeEntry, isNew: boolean): Promise<unknown> | undefined {
+    const queued = this.#deps.records.queueMerge(recordKey, record, { ...mergeOptions, isNew, ageMs });
     return queued instanceof Promise ? queued.then((later) => later.stored) : queued.stored;
   }
 }

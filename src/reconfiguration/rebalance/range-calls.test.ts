@@ -17,6 +17,7 @@ const layout = {
 
 test('returns a range in pages, skipping corrupt records and keys that are not moving', async () => {
   const { readRange } = rangeCalls({
+    ageOfValue: () => undefined,
     layout,
     records: {
       async *blocksWithin(_, { from }) {
@@ -47,6 +48,7 @@ test('returns a range in pages, skipping corrupt records and keys that are not m
 test('limits concurrent reads, and a failed read does not block later ones', async () => {
   let [reading, most] = [0, 0];
   const { readRange } = rangeCalls({
+    ageOfValue: () => undefined,
     layout,
     records: {
       async *blocksWithin([partition]) {

@@ -14,6 +14,8 @@ import type { RecordStore } from '../../storage/stores/record-store.ts';
 export interface RangeCallsDependencies {
   readonly layout: Pick<ClusterLayout, 'map' | 'buckets' | 'ownerClassOf' | 'isComing' | 'placementFor'>;
   readonly records: Pick<RecordStore, 'blocksWithin'>;
+  /** See `LinearizableRecords.ageOfValue`. */
+  readonly ageOfValue: (recordKey: Uint8Array, record: Uint8Array) => number | undefined;
 }
 
 export type RangeCalls = Required<Pick<PeerCallHandlers, 'readRange'>>;
@@ -24,7 +26,7 @@ const bytesMax = 4 * 1024 * 1024;
 /** The limit on concurrent reads. A new replica requests many ranges at once, and reading them all together would delay clients. */
 const readsMax = 2;
 
-export function rangeCalls({ layout, records }: RangeCallsDependencies): RangeCalls {
+export function rangeCalls({ layout, records, ageOfValue }: RangeCallsDependencies): RangeCalls {
   const reads = new Semaphore(readsMax);
   /** Whether the node needs this bucket's keys, either because it is gaining them or because it is rebuilding a lost store. */
   const isWanted = (node: NodeId, bucket: string, partition: PartitionId): boolean => {
@@ -52,7 +54,7 @@ export function rangeCalls({ layout, records }: RangeCallsDependencies): RangeCa
           if (bytes >= limit) return { entries, more: true };
           // Skip corrupt records. Anti-entropy repairs them from the other replicas.
           if (stored.kind !== 'found' || !isWanted(node, bucketNameOf(key), partition)) continue;
-          entries.push({ key, record: stored.record });
+          entries.push({ key, record: stored.record, ageMs: ageOfValue(key, stored.record) });
           bytes += key.length + stored.record.length;
         }
       }

@@ -88,7 +88,7 @@ const busyPauseMs = 100;
 export class ExchangePeer {
   /** The map version at the start of the exchange. Any response that arrives after the map has changed counts as a failure. */
   readonly startMapVersion: number;
-  /** Whether reads could rely on all of the peer's partitions that the exchange has read. */
+  /** Whether a quorum of its region could rely on all of the peer's partitions that the exchange has read. */
   isReliable = true;
   readonly #deps: ExchangePeerDependencies;
   readonly #owed = { keys: 0, bytes: 0 };
@@ -132,7 +132,7 @@ export class ExchangePeer {
   > {
     const reply = await this.#ask('readTree', () => ({ ...this.#trees, level, parents: [...parents] }));
     if (reply.kind !== 'reply') return failureOf(reply);
-    this.isReliable &&= isReliable(stateIn(reply.value));
+    this.isReliable &&= isReliable(stateIn(reply.value), true);
     const { ready, hashes, syncing, replaying, log, logPosition = 0 } = reply.value;
     if (!ready && hashes.length === 0) return { kind: 'not-ready' };
     if (log !== undefined) this.#place = { log, position: logPosition };
@@ -164,7 +164,12 @@ export class ExchangePeer {
     key: Uint8Array,
     { digestOnly = false }: { readonly digestOnly?: boolean } = {},
   ): Promise<
-    | { readonly kind: 'found'; readonly record: Uint8Array; readonly digest: Uint8Array }
+    | {
+        readonly kind: 'found';
+        readonly record: Uint8Array;
+        readonly digest: Uint8Array;
+        readonly ageMs?: number | undefined;
+      }
     | { readonly kind: 'absent' }
     | Corrupt
     | ExchangeFailure
@@ -173,9 +178,9 @@ export class ExchangePeer {
     const repair = this.#deps.layout.region === undefined ? undefined : true;
     const reply = await this.#ask('read', () => ({ key, digestOnly, repair }));
     if (reply.kind !== 'reply') return corruptOrFailure(reply);
-    this.isReliable &&= isReliable(stateIn(reply.value));
-    const { found, record, digest } = reply.value;
-    return found ? { kind: 'found', record, digest } : { kind: 'absent' };
+    this.isReliable &&= isReliable(stateIn(reply.value), true);
+    const { found, record, digest, ageMs } = reply.value;
+    return found ? { kind: 'found', record, digest, ageMs } : { kind: 'absent' };
   }
 
   /**
@@ -184,11 +189,11 @@ export class ExchangePeer {
    */
   async merge(
     key: Uint8Array,
-    newest: () => Uint8Array | undefined,
+    newest: () => { readonly record: Uint8Array; readonly ageMs?: number | undefined } | undefined,
   ): Promise<{ readonly kind: 'merged'; readonly changed: boolean } | Corrupt | ExchangeFailure> {
     const reply = await this.#ask('merge', () => {
-      const record = newest();
-      return record && { key, record, origin: Origin.ORIGIN_ANTI_ENTROPY, sync: true, receiverMark: 0 };
+      const sent = newest();
+      return sent && { key, ...sent, origin: Origin.ORIGIN_ANTI_ENTROPY, sync: true, receiverMark: 0 };
     });
     if (reply.kind !== 'reply') return corruptOrFailure(reply);
     if (!reply.value.synced) return { kind: 'failed', why: 'rejected', message: 'a merge was not synced' };

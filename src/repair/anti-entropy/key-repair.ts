@@ -76,6 +76,7 @@ export async function repairKey(
       sync: true,
       restoreCorrupt: false,
       unread: true,
+      ageMs: theirs.ageMs,
     });
     if (merged.kind === 'corrupt') return { kind: 'corrupt' };
     changed = merged.changed;
@@ -86,7 +87,8 @@ export async function repairKey(
   if (own.kind === 'found' && !isSame(own, theirs)) {
     const sent = await peer.merge(recordKey, () => {
       const newest = records.readStored(recordKey);
-      return newest.kind === 'found' ? newest.record : undefined;
+      if (newest.kind !== 'found') return undefined;
+      return { record: newest.record, ageMs: records.ageOfValue(recordKey, newest.record) };
     });
     if (sent.kind !== 'merged') return sent;
     changed = changed || sent.changed;
@@ -111,7 +113,7 @@ export async function transferKey(
   if (theirs.kind === 'failed') return theirs;
   if (theirs.kind === 'corrupt') return { kind: 'corrupt' };
   if (theirs.kind === 'found' && covers(theirs.record, own.record)) return { kind: 'equal' };
-  const sent = await peer.merge(recordKey, () => own.record);
+  const sent = await peer.merge(recordKey, () => ({ record: own.record }));
   if (sent.kind !== 'merged') return sent;
   return { kind: sent.changed ? 'repaired' : 'equal' };
 }

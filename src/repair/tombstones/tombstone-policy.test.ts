@@ -113,7 +113,7 @@ test('collects a local deletion under any of the IDs of this store, even before 
   const alone = policyWith(
     {
       exchanges: { of: () => compared, mayBeElsewhere: () => true },
-      index: { arrivedAtMs: () => 1 },
+      index: { arrivalOf: () => ({ arrivedAtMs: 1 }) },
       runningMs: () => 1e9,
     },
     { map },
@@ -135,7 +135,7 @@ test('a tombstone is overdue only until all other replicas have synced', () => {
       of: () => ({ confirmedBeforeMs, collectableBeforeMs: 1, deletableBeforeMs: 1, collectedMark: 1 }),
       mayBeElsewhere: () => false,
     },
-    index: { arrivedAtMs: () => arrivedAtMs },
+    index: { arrivalOf: () => ({ arrivedAtMs }) },
     runningMs: () => arrivedAtMs + 2_001,
   });
   const stateAfter = (comparedMs: number | undefined): unknown => {
@@ -163,7 +163,10 @@ test('nothing is aged or collectable during a membership change, and a new map r
     ownersSinceMs: 0,
     bucketsSinceMs: new Map<string, number>(),
   };
-  const changing = policyWith({ exchanges, index: { arrivedAtMs: () => 1 }, runningMs: () => nowMs }, layout);
+  const changing = policyWith(
+    { exchanges, index: { arrivalOf: () => ({ arrivedAtMs: 1 }) }, runningMs: () => nowMs },
+    layout,
+  );
   const recordKey = new TextEncoder().encode('default\0key');
   const says = (): readonly unknown[] => [
     changing.isAged(recordKey, deletionBy(self)),
@@ -231,7 +234,7 @@ describe('a value with a TTL of 60 s that was written while the hybrid clock was
     const compared = { confirmedBeforeMs: 2, collectableBeforeMs: 2, deletableBeforeMs: 2, collectedMark: 1 };
     const policy = policyWith({
       exchanges: { of: () => compared },
-      index: { arrivedAtMs: () => 1 },
+      index: { arrivalOf: () => ({ arrivedAtMs: 1 }) },
       runningMs: () => now.runningMs,
       clusterMicros: () => now.wallMs * 1_000,
     });

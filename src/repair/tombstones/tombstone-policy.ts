@@ -24,7 +24,7 @@ import { crc32 } from '../../env/crc32.ts';
 import { nameOf } from '../../env/key-name.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
-import type { Collected, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
+import type { Arrival, Collected, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
 import type { ExchangeLog, ExchangeLogDependencies, ReplicasCompared } from '../anti-entropy/exchange-log.ts';
 import { isHintOutdated } from '../core/hint.ts';
 import { SteadyClock } from '../core/steady-clock.ts';
@@ -44,7 +44,7 @@ export interface TombstonePolicyDependencies
   extends Pick<NodeContext, 'layout'>,
     Pick<ExchangeLogDependencies, 'runningMs' | 'onError'> {
   readonly identity: Pick<IdentityStore, 'replicaId' | 'bornMark'>;
-  readonly index: Pick<TombstoneStore, 'put' | 'remove' | 'arrivedAtMs' | 'collected'>;
+  readonly index: Pick<TombstoneStore, 'put' | 'remove' | 'arrivalOf' | 'collected'>;
   readonly exchanges: Pick<
     ExchangeLog,
     'of' | 'mayBeElsewhere' | 'isElsewhere' | 'ownersSinceMs' | 'bucketsSinceMs'
@@ -94,7 +94,7 @@ export class TombstonePolicy {
   /** Tombstones that hadn't reached the disk at the last check, with the times of their first and last writes. */
   readonly #arriving = new Map<
     string,
-    { readonly recordKey: Uint8Array; readonly atMs: number; lastMs: number }
+    { readonly recordKey: Uint8Array; readonly atMs: number; last: Arrival }
   >();
   /** The size at which `#arriving` is pruned next. */
   #checkAt = arrivingMin;
@@ -128,14 +128,14 @@ export class TombstonePolicy {
     this.counters.written++;
     if (!isPerishable(after) || (before instanceof Uint8Array && equalBytes(before, after))) return;
     if (!isPerishable(before)) this.counters.created++;
-    let keptMs: number | undefined;
+    let kept: Arrival | undefined;
     try {
-      if (isRewrite(before, after)) keptMs = this.#arrivedAtMs(partition, recordKey, before);
+      if (isRewrite(before, after)) kept = this.#arrivalOf(partition, recordKey, before);
     } catch (error) {
       // A failed read of the index must not fail the write. The value's age then starts again, which only delays its expiry.
       onError(error);
     }
-    this.#arrived(partition, recordKey, digest64(after), keptMs);
+    this.#arrived(partition, recordKey, digest64(after), kept);
   }
 
   /**
@@ -185,14 +185,34 @@ export class TombstonePolicy {
     return arrivedAtMs !== undefined && deletableBeforeMs !== undefined && arrivedAtMs < deletableBeforeMs;
   }
 
-  /** Returns a lower bound on how long this store has held an expiring record, excluding downtime. Throws EngineError. */
-  ageMs({ recordKey, partition }: Omit<CheckedPlace, 'bucket'>, record: Uint8Array): number {
-    const { runningMs } = this.#deps;
-    const arrivedAtMs = this.#arrivedAtMs(partition, recordKey, record);
+  /** Returns a lower bound on the age of an expiring record, excluding this store's downtime. Throws EngineError. */
+  ageMs(place: Omit<CheckedPlace, 'bucket'>, record: Uint8Array): number {
+    const { heldMs, priorMs } = this.ageOf(place, record);
+    return heldMs + priorMs;
+  }
+
+  /** Like `ageMs`, but separates the time in this store from the age that the record had when it arrived. */
+  ageOf(
+    { recordKey, partition }: Omit<CheckedPlace, 'bucket'>,
+    record: Uint8Array,
+  ): { readonly heldMs: number; readonly priorMs: number } {
+    const arrival = this.#arrivalOf(partition, recordKey, record);
+    if (arrival === undefined) this.#arrived(partition, recordKey.slice(), digest64(record));
     // Running time is rounded down, so the record may have arrived up to a millisecond later.
-    if (arrivedAtMs !== undefined) return Math.max(0, runningMs() - arrivedAtMs - 1);
-    this.#arrived(partition, recordKey.slice(), digest64(record));
-    return 0;
+    const heldMs = arrival === undefined ? 0 : Math.max(0, this.#deps.runningMs() - arrival.arrivedAtMs - 1);
+    return { heldMs, priorMs: arrival?.priorAgeMs ?? 0 };
+  }
+
+  /** Notes that the key's newest record arrives now, and is already this old. */
+  inheritAge(
+    { recordKey, partition }: Omit<CheckedPlace, 'bucket'>,
+    record: Uint8Array,
+    priorAgeMs: number,
+  ): void {
+    this.#arrived(partition, recordKey.slice(), digest64(record), {
+      arrivedAtMs: this.#deps.runningMs(),
+      priorAgeMs,
+    });
   }
 
   /** See `hasLivedOut` in core. Throws EngineError. */
@@ -262,26 +282,28 @@ export class TombstonePolicy {
     return this.#deps.layout.step !== undefined;
   }
 
-  #arrivedAtMs(partition: PartitionId, recordKey: Uint8Array, record: Uint8Array): number | undefined {
+  #arrivalOf(partition: PartitionId, recordKey: Uint8Array, record: Uint8Array): Arrival | undefined {
     return (
-      this.#arriving.get(nameOf(recordKey))?.lastMs ??
-      this.#deps.index.arrivedAtMs(partition, recordKey, digest64(record))
+      this.#arriving.get(nameOf(recordKey))?.last ??
+      this.#deps.index.arrivalOf(partition, recordKey, digest64(record))
     );
   }
 
-  #arrived(partition: PartitionId, recordKey: Uint8Array, digest: Uint8Array, keptMs?: number): void {
+  #arrived(partition: PartitionId, recordKey: Uint8Array, digest: Uint8Array, kept?: Arrival): void {
     const { index, clusterMicros, runningMs, onError } = this.#deps;
     const atMs = runningMs();
     this.#steady.observe(clusterMicros(), atMs);
     if (this.#arriving.size >= this.#checkAt) this.#dropStored();
     const name = nameOf(recordKey);
-    const arrivedAtMs = keptMs ?? atMs;
+    const last = kept ?? { arrivedAtMs: atMs };
     // If the key has two pending writes, keep the earlier time. Otherwise an exchange could appear to cover a write that isn't on
     // disk yet.
     const arriving = this.#arriving.get(name);
-    if (arriving === undefined) this.#arriving.set(name, { recordKey, atMs, lastMs: arrivedAtMs });
-    else arriving.lastMs = arrivedAtMs;
-    index.put({ partition, recordKey, arrivedAtMs, digest }).catch(onError);
+    if (arriving === undefined) this.#arriving.set(name, { recordKey, atMs, last });
+    else arriving.last = last;
+    index
+      .put({ partition, recordKey, arrivedAtMs: last.arrivedAtMs, priorAgeMs: last.priorAgeMs, digest })
+      .catch(onError);
   }
 
   #dropStored(): void {
@@ -323,7 +345,7 @@ export class TombstonePolicy {
 
   #times(place: CheckedPlace, digest: Uint8Array): TombstoneTimes & ReplicasCompared {
     const { partition, recordKey } = place;
-    const arrivedAtMs = this.#deps.index.arrivedAtMs(partition, recordKey, digest);
+    const arrivedAtMs = this.#deps.index.arrivalOf(partition, recordKey, digest)?.arrivedAtMs;
     // A record may have no index entry. Treat it as having just arrived.
     if (arrivedAtMs === undefined && !this.#arriving.has(nameOf(recordKey))) {
       this.#arrived(partition, recordKey.slice(), digest);

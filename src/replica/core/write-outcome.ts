@@ -98,6 +98,8 @@ export interface MergeOptions {
   readonly isWrite?: boolean;
   /** True if this replica is known to have no record for the key. */
   readonly isNew?: boolean;
+  /** See `LinearizableRecords.ageOfValue`. */
+  readonly ageMs?: number | undefined;
   readonly mapVersion?: number;
 }
 

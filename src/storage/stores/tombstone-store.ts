@@ -1,7 +1,8 @@
 /**
  * The tombstone index, which records when each tombstone or expiring record arrived. Arrival times are measured in this store's
  * total uptime. The index also tracks garbage collection for each partition. These formats must not change:
- *   0x05, partition (2 bytes, big-endian), record key -> arrival time (8 bytes), record digest (8 bytes)
+ *   0x05, partition (2 bytes, big-endian), record key -> arrival time (8 bytes), record digest (8 bytes), and from storage format 16
+ *     on, the age that a linearizable value had when it arrived (8 bytes, optional)
  *   0x06, partition -> watermark below which hints are rejected (8 bytes), `diedMicros` (8 bytes, optional)
  *
  * An index entry is queued before its record. However, the two may be written to different log files, so a power failure can lose
@@ -15,10 +16,15 @@ import { number64, readNumber64 } from '../number64.ts';
 import { openValue, sealValue } from '../value-envelope.ts';
 import type { StoreDependencies } from './store-dependencies.ts';
 
-export interface TombstoneEntry {
+export interface Arrival {
+  readonly arrivedAtMs: number;
+  /** The age of a linearizable value when it arrived. */
+  readonly priorAgeMs?: number | undefined;
+}
+
+export interface TombstoneEntry extends Arrival {
   readonly partition: PartitionId;
   readonly recordKey: Uint8Array;
-  readonly arrivedAtMs: number;
   readonly digest: Uint8Array;
 }
 
@@ -66,12 +72,13 @@ export class TombstoneStore {
   }
 
   /** Queues an entry, which is stored before any write that is queued later. Rejects with EngineError. */
-  put({ partition, recordKey, arrivedAtMs, digest }: TombstoneEntry): Promise<void> {
+  put({ partition, recordKey, arrivedAtMs, priorAgeMs, digest }: TombstoneEntry): Promise<void> {
     this.#changed(partition);
     const key = keyOf(indexPrefix, partition, recordKey);
-    const payload = new Uint8Array(payloadLength);
+    const payload = new Uint8Array(payloadLength + (priorAgeMs === undefined ? 0 : 8));
     payload.set(number64(arrivedAtMs));
     payload.set(digest, 8);
+    if (priorAgeMs !== undefined) payload.set(number64(priorAgeMs), payloadLength);
     const value = sealValue(this.#deps.crc32, key, payload);
     return this.#deps.commit.write({ kind: 'put', key, value }, { sync: false });
   }
@@ -119,12 +126,12 @@ export class TombstoneStore {
     } while (after !== undefined && !signal?.aborted);
   }
 
-  /** Returns the arrival time of the record with this digest, or `undefined` if it has no entry. Throws EngineError. */
-  arrivedAtMs(partition: PartitionId, recordKey: Uint8Array, digest: Uint8Array): number | undefined {
+  /** Returns the arrival of the record with this digest, or `undefined` if it has no entry. Throws EngineError. */
+  arrivalOf(partition: PartitionId, recordKey: Uint8Array, digest: Uint8Array): Arrival | undefined {
     const key = keyOf(indexPrefix, partition, recordKey);
     const value = this.#deps.engine.get(key);
     const entry = value === undefined ? undefined : this.#open(key, value);
-    return entry !== undefined && equalBytes(entry.digest, digest) ? entry.arrivedAtMs : undefined;
+    return entry !== undefined && equalBytes(entry.digest, digest) ? entry : undefined;
   }
 
   /**
@@ -180,11 +187,15 @@ export class TombstoneStore {
     return this.#deps.commit.write({ kind: 'put', key, value }, { sync: true });
   }
 
-  #open(key: Uint8Array, value: Uint8Array): { arrivedAtMs: number; digest: Uint8Array } | undefined {
+  #open(key: Uint8Array, value: Uint8Array): (Arrival & { digest: Uint8Array }) | undefined {
     const payload = openValue(this.#deps.crc32, key, value);
-    if (payload === undefined || payload.length !== payloadLength) return undefined;
+    if (payload?.length !== payloadLength && payload?.length !== payloadLength + 8) return undefined;
     const arrivedAtMs = readNumber64(payload.subarray(0, 8));
-    return arrivedAtMs === undefined ? undefined : { arrivedAtMs, digest: payload.slice(8) };
+    const priorAgeMs =
+      payload.length > payloadLength ? readNumber64(payload.subarray(payloadLength)) : undefined;
+    return arrivedAtMs === undefined
+      ? undefined
+      : { arrivedAtMs, priorAgeMs, digest: payload.slice(8, payloadLength) };
   }
 }
 

@@ -83,9 +83,29 @@ export const brokenClocks: readonly BrokenVersion[] = [
     patches: [
       {
         file: 'src/coordinator/core/write-core.ts',
-        was: 'if (!isReliable(state)) this.#distrustedBits |= bit;',
+        was: 'if (!isReliable(state, areRegional(this.#options.groups))) this.#distrustedBits |= bit;',
         becomes: '',
       },
     ],
+  },
+  {
+    name: 'regional-store-counts-everywhere',
+    bug: 'A quorum of all regions relies on a new store that has synced only with its own region.',
+    repeats: 'Release 0.8.0',
+    caughtBy: 'test/simulation/scenarios/replaced-disk.test.ts',
+    patches: [
+      {
+        file: 'src/repair/store-state.ts',
+        was: "'rebuilding' : 'regional'",
+        becomes: "'rebuilding' : 'provisional'",
+      },
+    ],
+  },
+  {
+    name: 'copy-restarts-the-age',
+    bug: 'A copy of a linearizable value starts at age zero, so a move to new nodes delays its expiry.',
+    repeats: 'Release 0.8.0',
+    caughtBy: linearizableExpiry,
+    patches: [{ file: 'src/replica/value-ages.ts', was: 'lateMs >= lateMsMin', becomes: 'false' }],
   },
 ];

@@ -125,9 +125,8 @@ export const brokenRepair: readonly BrokenVersion[] = [
       },
       {
         file: 'src/repair/anti-entropy/key-repair.ts',
-        was: 'await records.merge(recordKey, theirs.record, { sync: true, restoreCorrupt: false, unread: true });',
-        becomes:
-          'await records.merge(recordKey, theirs.record, { sync: true, restoreCorrupt: true, unread: true });',
+        was: 'restoreCorrupt: false, unread: true,',
+        becomes: 'restoreCorrupt: true, unread: true,',
       },
     ],
   },

@@ -163,3 +163,79 @@ test('no value is deleted early when all clocks jump ahead', async () => {
   await cluster.advance(25_000);
   expect(await liveCount(cluster)).toBe(keys.length);
 });
+
+/** Each story leaves only replicas that have received the values late. */
+const copies: Record<string, (cluster: SimulatedCluster) => Promise<void>> = {
+  async 'a move to new nodes'(cluster) {
+    const replace = ['n1', 'n2', 'n3'].map((oldId, at) => ({ oldId, newId: `m${at}` }));
+    await cluster.change(follower, { replace });
+  },
+  async 'a replacement of each disk'(cluster) {
+    for (const { id } of cluster.nodes) {
+      await cluster.wipe(id);
+      await cluster.start(id);
+      await cluster.until(() => cluster.nodes.every(({ alarms }) => alarms === ''));
+    }
+    await cluster.advance(3_000);
+    for (const { id } of cluster.nodes) await cluster.restart(id);
+  },
+};
+
+test.for(Object.entries(copies))('values expire on time after %s', { tags: 'slow' }, async ([, copy]) => {
+  const { cluster, endMs } = await startWithKeys(120);
+  await cluster.advance(20_000);
+  await copy(cluster);
+  const via = cluster.running.at(-1)?.id ?? '';
+  const values = async () => (await Promise.all(keys.map((key) => cluster.get(via, key)))).flat();
+  await cluster.advance(endMs - 1_000 - cluster.nowMs);
+  expect(await values()).toHaveLength(keys.length);
+  await cluster.advance(1_500);
+  expect(await values()).toEqual([]);
+});
+
+test.for([
+  ['the leader', leader],
+  ['a follower', 'n3'],
+] as const)(
+  '%s that missed the writes gets their ages with the repair',
+  { tags: 'slow' },
+  async ([, late]) => {
+    const cluster = await SimulatedCluster.start({ buckets: [{ name: 'default' }, locks] });
+    await cluster.put(follower, 'locks:first', 'v');
+    await cluster.stop(late);
+    for (const key of keys) await cluster.eventually(() => cluster.put(follower, key, 'v', ttl(600)));
+    const writtenMs = cluster.nowMs;
+    await cluster.advance(30_000);
+    await cluster.start(late);
+    const { server } = cluster.node(late);
+    await cluster.until(() => keys.every((key) => cluster.holders(key).includes(late)));
+    for (const key of keys) {
+      const recordKey = Buffer.from(key.replace(':', '\0'));
+      const ageMs = server.parts.records.ageOfValue(recordKey, cluster.node(late).stored(key) as Uint8Array);
+      expect(ageMs).toBeGreaterThan(cluster.nowMs - writtenMs - 500);
+    }
+  },
+);
+
+test('a put that keeps the expiry does not make an expired value permanent', async () => {
+  const { cluster } = await startWithKeys(1);
+  const [key = '', other = ''] = keys;
+  const { keyValue } = cluster.node(follower);
+  const keep = { expiry: { $case: 'keepExpiry', value: true } } as const;
+  const { context } = await keyValue.get({ key: keyOf(key) });
+  await cluster.advance(1_500);
+  const update = { ...keep, inheritsExpiry: true, causality: { $case: 'context', value: context } } as const;
+  await expect(cluster.put(follower, key, 'w', update)).rejects.toThrow('has changed');
+  await expect(cluster.put(follower, key, 'w', keep)).rejects.toThrow('no expiration time to keep');
+  const mutations = [{ op: { $case: 'put', value: { key: keyOf(key), value: {}, ...keep } } }] as const;
+  await expect(keyValue.transact({ mutations: [...mutations] })).rejects.toThrow(
+    'no expiration time to keep',
+  );
+  expect(await cluster.get(follower, key)).toEqual([]);
+
+  // These writers know that the value is gone.
+  await cluster.put(follower, key, 'w', { ...keep, condition: { test: { $case: 'absent', value: true } } });
+  await cluster.delete(follower, other);
+  for (const each of [other, 'locks:new']) await cluster.put(follower, each, 'w', keep);
+  for (const each of [key, other, 'locks:new']) expect(await cluster.get(follower, each)).toEqual(['w']);
+});
