@@ -120,7 +120,7 @@ export class CacheShard {
   }
 
   /** `lookups` is the number of lookups in the whole cache, including this one. */
-  get(recordKey: Uint8Array, suffix: Uint8Array, lookups: number): CachedRecord | undefined {
+  get(recordKey: Uint8Array, suffix: Uint8Array, lookups: number, isReplaced: boolean): CachedRecord | undefined {
     const entry = this.#entries.find(recordKey, suffix);
     if (entry === noEntry) return undefined;
     const before = this.#entries.number(entry, lastHit);
@@ -128,7 +128,7 @@ export class CacheShard {
     const kept = this.#hot.get(entry) ?? this.#large.get(entry);
     if (kept !== undefined) return kept;
     const bytes = this.#entries.value(entry);
-    const isHot = before !== unused && lookups - before <= hotLookupsMax;
+    const isHot = !isReplaced && before !== unused && lookups - before <= hotLookupsMax;
     return isHot ? this.#keepHot(entry, bytes) : new CachedRecord(bytes);
   }
 

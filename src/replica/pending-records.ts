@@ -121,7 +121,7 @@ export class PendingRecords {
    */
   current(partition: PartitionId, recordKey: Uint8Array, unread = false): CurrentRecord {
     this.#enterNew(partition);
-    const held = unread ? this.#cache.change(recordKey) : this.#cache.get(recordKey);
+    const held = unread ? this.#cache.change(recordKey) : this.#cache.get(recordKey, true);
     if (held?.kind === 'pending') {
       const { bytes, stored } = held;
       return bytes === undefined ? absent : { kind: 'found', record: decodeRecord(bytes), bytes, stored };

@@ -131,14 +131,15 @@ export class RecordCache {
 
   /**
    * Returns the key's latest pending change if there is one, and otherwise its cached record. A small
-   * record's bytes may be in a shared slab, so copy them before keeping them for a long time.
+   * record's bytes may be in a shared slab, so copy them before keeping them for a long time. Set `isReplaced` if the record is about
+   * to be replaced, so that it isn't worth keeping as an object.
    */
-  get(recordKey: Uint8Array): PendingChange | CachedRecord | undefined {
+  get(recordKey: Uint8Array, isReplaced = false): PendingChange | CachedRecord | undefined {
     const lookups = ++this.#lookups;
     const change = this.change(recordKey);
     if (change !== undefined) return change;
     const { suffix } = this.#generationOf(recordKey);
-    const record = this.#lookUp(recordKey, suffix).get(recordKey, suffix, lookups);
+    const record = this.#lookUp(recordKey, suffix).get(recordKey, suffix, lookups, isReplaced);
     if (record !== undefined) this.#hits++;
     return record;
   }
