@@ -519,6 +519,7 @@ class Simulation {
         bucket,
         key,
         ...observed,
+        upgradedMs: this.#upgrade?.completedMs,
         // This key's writes aren't in the history, so only its convergence is checked.
         ...(key === expiringKey && { witnessed: [] }),
         attempts: isAnyNumber ? all.map((one) => ({ ...one, level: levelOfAnyNumber(one.level) })) : all,

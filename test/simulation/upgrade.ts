@@ -29,6 +29,8 @@ const restartedWithinMs = 30_000;
 const adoptedWithinMs = 25_000;
 
 export class Upgrade {
+  /** When the last node started with this release. */
+  completedMs: number = Number.POSITIVE_INFINITY;
   readonly #plan: SeedPlan;
   readonly #previous: NodeProgram;
   readonly #founder: NodeProgram | undefined;
@@ -65,6 +67,7 @@ export class Upgrade {
     this.#checkRollbackIsPossible(this.#ground);
     const isUpgraded = this.#random.percent(this.#upgradePercent);
     this.#upgraded[isUpgraded ? 'add' : 'delete'](node);
+    if (this.#isComplete) this.completedMs = this.#ground.time.nowMs;
     return isUpgraded ? thisRelease : this.#previous;
   };
 

@@ -19,7 +19,9 @@ export type LookupResponses = ReadonlyMap<NodeId, LookupResponse>;
 
 /** Returns true if the source of an import may have applied an attempt. One replica's word is enough, because a quorum has noted it. */
 export function isImported(responses: LookupResponses): boolean {
-  return [...responses.values()].some((response) => response.kind === 'unseen' && response.isImported === true);
+  return [...responses.values()].some(
+    (response) => response.kind === 'unseen' && response.isImported === true,
+  );
 }
 
 /** Returns true if a quorum may have stored an attempt that none of these replicas has reported, because their histories have gaps. */
