@@ -47,7 +47,7 @@ export const testGroups: readonly TestGroup[] = [
     name: 'damaged-files',
     job: 'durability',
     paths: ['test/acceptance/damaged-files.test.ts'],
-    gate: ['src/storage/salvage/'],
+    gate: ['src/storage/', 'test/acceptance/engine/', lockFile],
   },
   {
     name: 'earlier-releases',
@@ -185,7 +185,9 @@ export const testGroups: readonly TestGroup[] = [
     name: 'crash-loop',
     job: 'simulations',
     paths: ['test/simulation/scenarios/crash-loop.test.ts'],
-    gate: ['src/core/causality/closed-epochs.ts', 'src/storage/stores/epoch-lease.ts'],
+    gate: ['core/causality', 'core/crdt', 'coordinator', 'replica', 'repair', 'storage/stores'].map(
+      (folder) => `src/${folder}/`,
+    ),
   },
   {
     name: 'scenarios',
