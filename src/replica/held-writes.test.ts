@@ -38,7 +38,7 @@ test('a crowded key keeps its epoch across a crash, and syncs even a buffered wr
   const store = await openReplica(before.engine);
   const write = vi.spyOn(store.engine, 'write');
   expect(await put(store, 'next')).toMatchObject({ dot: { ...last.dot, counter: 2 }, isHeld: true });
-  expect(write.mock.calls.map(([, { sync }]) => sync)).toEqual([true]);
+  expect(write.mock.calls.map(([, options]) => options)).toEqual([{ sync: true, isRecorded: true }]);
 });
 
 test('after compaction, writes are held only until the first one in an ordinary epoch is stored', async () => {

@@ -12,6 +12,15 @@ export type EngineOperation =
   | { readonly kind: 'put'; readonly key: Uint8Array; readonly value: Uint8Array }
   | { readonly kind: 'delete'; readonly key: Uint8Array };
 
+export interface WriteOptions {
+  readonly sync: boolean;
+  /**
+   * With `sync`, the engine also makes its record of that sync durable before any read sees the write. The loss of the write can then
+   * never pass for a torn log. This may cost a second fsync.
+   */
+  readonly isRecorded?: boolean | undefined;
+}
+
 export interface KeyRange {
   /** The inclusive lower bound. */
   readonly from: Uint8Array;
@@ -79,7 +88,8 @@ export interface StorageEngine {
   readonly mark?: DirectoryMark;
   /**
    * True if the end of a log was dropped at startup. Unless `Rollback` reports otherwise, it looked like an unacknowledged write that a
-   * crash interrupted. Corruption right before a power failure can look the same, so open-identity-store.ts raises the epoch floor.
+   * crash interrupted. Corruption right before a power failure can look the same, so open-identity-store.ts raises the epoch floor. No
+   * write with `isRecorded` is among the dropped ones.
    */
   readonly tailDropped: boolean;
   /** Returns the latest value of the key, or `undefined`. The caller owns the returned bytes. Throws EngineError. */
@@ -94,7 +104,7 @@ export interface StorageEngine {
    * write would survive a process crash. Concurrent writes may be applied in either order. The bytes must not change until the call
    * resolves. After an EngineError, the outcome is unknown and the engine rejects all further calls, including reads.
    */
-  write(operations: readonly EngineOperation[], options: { readonly sync: boolean }): Promise<void>;
+  write(operations: readonly EngineOperation[], options: WriteOptions): Promise<void>;
   /**
    * Removes a range in several unsynced steps. The range must not be written concurrently. Rejects like `write`. An engine omits
    * this method if deleting the keys through `write` is just as cheap.

@@ -9,7 +9,13 @@
 import { type DiskLoad, diskDelayMs } from '../../core/slowness.ts';
 import { yieldToEventLoop } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
-import { EngineError, type EngineOperation, type KeyRange, type StorageEngine } from '../engine.ts';
+import {
+  EngineError,
+  type EngineOperation,
+  type KeyRange,
+  type StorageEngine,
+  type WriteOptions,
+} from '../engine.ts';
 import { engineError } from './engine-failure.ts';
 
 /** The metrics of one batch. */
@@ -44,6 +50,7 @@ class Batch {
   readonly operations: EngineOperation[] = [];
   /** True if any operation requires an fsync. */
   sync = false;
+  isRecorded: boolean | undefined;
   /** The total size of the keys and values. */
   bytes = 0;
   openedMs = 0;
@@ -138,11 +145,12 @@ export class GroupCommit implements DiskLoad {
    * process crash. After an EngineError, the outcome is unknown and all later writes fail with the same error. Operations in the
    * same batch share one promise.
    */
-  write(operation: EngineOperation, { sync }: { readonly sync: boolean }): Promise<void> {
+  write(operation: EngineOperation, { sync, isRecorded }: WriteOptions): Promise<void> {
     const rejected = this.#failure ?? this.#ended;
     if (rejected !== undefined) return Promise.reject(rejected);
     const batch = this.#openBatch();
     if (sync) batch.sync = true;
+    if (isRecorded) batch.isRecorded = true;
     if (!this.#busy) {
       this.#busy = true;
       // Wait for the end of the tick, so that all of its writes share the batch.
@@ -268,13 +276,13 @@ export class GroupCommit implements DiskLoad {
       const batch = this.#queue.shift();
       if (batch === undefined) break;
       if (this.#queue.length === 0) this.#endBatch(batch);
-      const { operations, bytes, sync, done } = batch;
+      const { operations, bytes, sync, isRecorded, done } = batch;
       this.#queuedBytes -= bytes;
       this.#queuedOperations -= operations.length;
       this.#running = batch;
       this.#runningSinceMs = this.#env.clock.monotonicMs();
       try {
-        await this.#engine.write(operations, { sync });
+        await this.#engine.write(operations, { sync, isRecorded });
       } catch (cause) {
         this.#fail(engineError(cause, 'writing to', 'the store'), [batch]);
         break;

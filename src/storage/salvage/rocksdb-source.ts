@@ -12,7 +12,6 @@ import {
   sortedRun,
   type TableEntry,
 } from '../engines/rocksdb/key-versions.ts';
-import { readableEntries } from '../engines/rocksdb/leveldb-log.ts';
 import { type LogPosition, loggedEntries } from '../engines/rocksdb/log-pages.ts';
 import { entriesOfFields } from '../engines/rocksdb/packed-fields.ts';
 import {
@@ -49,7 +48,7 @@ export function* rocksDbSource(folder: string, onUnreadable: Report): Iterable<F
     if (log.problem !== undefined && (names.has(log.name) || oldest > 0)) onUnreadable(log.problem);
     else if (log.state !== 'whole')
       onUnreadable(`the log ${log.name} is incomplete at offset ${log.end}, as after a crash`);
-    return readableEntries(log.bytes).flatMap((batch) => [...entriesIn(batch)]);
+    return log.readable.flatMap((batch) => [...entriesIn(batch)]);
   });
   const firstKeys = new Map<string, Uint8Array>();
   const entriesOf = (name: string, onCorrupt: Report): Iterable<TableEntry> =>

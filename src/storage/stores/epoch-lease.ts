@@ -16,7 +16,7 @@ export interface StoredEpochs {
   readonly lease: number;
   /** The lowest epoch in which new dots may be issued. Dots in lower epochs may have been sent to peers and then lost locally. */
   readonly floor: number;
-  /** Like `floor`, but for durable epochs. A crash doesn't raise it, unless the store may have lost a synced write. */
+  /** Like `floor`, but for durable epochs. No crash raises it, not even one that tears the log (`WriteOptions.isRecorded`). */
   readonly durableFloor: number;
 }
 

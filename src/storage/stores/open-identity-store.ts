@@ -70,10 +70,7 @@ export async function openIdentityStore(
   // If the last run may have sent dots that are not on disk, no more dots may be issued in the existing epochs. To ensure this,
   // raise the epoch floor to the start of the new lease, which is above every epoch used so far.
   const forgotten = deps.engine.tailDropped || (!previous.endedClean && previous.bufferedDots);
-  const { lease, durableFloor } = previous.epochs;
-  // A dropped tail may have held synced writes, so it ends the durable epochs too.
-  const raised = { floor: lease, durableFloor: deps.engine.tailDropped ? lease : durableFloor };
-  const before = forgotten ? { ...previous.epochs, ...raised } : previous.epochs;
+  const before = forgotten ? { ...previous.epochs, floor: previous.epochs.lease } : previous.epochs;
   // A killed process may have left a write of a durable epoch unsynced, and this one is about to let other nodes read it.
   if (forgotten) await deps.engine.flush();
   const epochs = nextLease(before, previous.replicaId, deps.env);

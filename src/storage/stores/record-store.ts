@@ -14,7 +14,7 @@ import { yieldToEventLoop } from '../../env/async.ts';
 import { diskReadCount } from '../../env/disk-reads.ts';
 import type { Env } from '../../env/env.ts';
 import { SlowReads } from '../core/slow-reads.ts';
-import type { EngineError, KeyRange, StorageEngine } from '../engine.ts';
+import type { EngineError, KeyRange, StorageEngine, WriteOptions } from '../engine.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
 import { removeRange } from '../remove-range.ts';
 import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
@@ -131,7 +131,7 @@ export class RecordStore {
     partition: PartitionId,
     recordKey: Uint8Array,
     record: Uint8Array,
-    options: { readonly sync: boolean },
+    options: WriteOptions,
   ): Promise<void> {
     const key = engineKeyOf(partition, recordKey);
     const written = this.#commit.write(

@@ -16,6 +16,7 @@ import type {
   KeyRange,
   ReclaimLimits,
   StorageEngine,
+  WriteOptions,
 } from '../engine.ts';
 import { engineError, FailStop } from '../engines/engine-failure.ts';
 import { pooledCompaction, pooledRead } from '../engines/pooled-read.ts';
@@ -146,7 +147,7 @@ class LargeValueEngine implements StorageEngine {
     }
   }
 
-  write(operations: readonly EngineOperation[], options: { readonly sync: boolean }): Promise<void> {
+  write(operations: readonly EngineOperation[], options: WriteOptions): Promise<void> {
     this.#hasChanged = true;
     return this.#gate.write(() => {
       this.#state.check();

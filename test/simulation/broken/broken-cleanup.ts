@@ -65,11 +65,25 @@ export const brokenCleanup: readonly BrokenVersion[] = [
     patches: [{ file: 'src/core/causality/clocks.ts', was: ' || isDurable(theirs, own)', becomes: '' }],
   },
   {
-    name: 'durable-epoch-survives-a-torn-log',
-    bug: 'a replica continues its durable epochs although its log may have lost synced writes',
+    name: 'durable-write-not-recorded',
+    bug: 'the loss of a write of a durable epoch can pass for a torn log, after which the replica continues the epoch',
     repeats: reusedDots,
-    caughtBy: identityTest,
-    patches: [{ file: identity, was: '? lease : durableFloor', becomes: '? durableFloor : durableFloor' }],
+    caughtBy: heldWrites,
+    patches: [{ file: 'src/storage/engines/group-commit.ts', was: 'batch.isRecorded = true;', becomes: ';' }],
+  },
+  {
+    name: 'torn-log-ends-durable-epochs',
+    bug: 'each torn log adds an entry to the clock of a busy key, until the key rejects writes',
+    repeats: 'vector clocks that grow with every crash',
+    caughtBy: crashLoop,
+    patches: [
+      {
+        file: identity,
+        was: 'floor: previous.epochs.lease }',
+        becomes:
+          'floor: previous.epochs.lease, ...(deps.engine.tailDropped && { durableFloor: previous.epochs.lease }) }',
+      },
+    ],
   },
   {
     name: 'durable-epoch-survives-a-rollback',

@@ -49,7 +49,7 @@ export const brokenStorage: readonly BrokenVersion[] = [
     patches: [
       {
         file: commit,
-        was: 'await this.#engine.write(operations, { sync });',
+        was: 'await this.#engine.write(operations, { sync, isRecorded });',
         becomes:
           'await this.#engine.write(operations.slice(0, Math.max(1, operations.length - 1)), { sync });',
       },

@@ -36,7 +36,7 @@ class BusyKeys {
     ]);
   }
 
-  /** Crashes the node in the middle of a write, restarts it, and writes through it again. */
+  /** Crashes the node in the middle of a write, tears its log, restarts it, and writes through it again. */
   async crash(id: string, turn: number): Promise<void> {
     const cluster = this.#cluster;
     const node = cluster.node(id);
@@ -44,6 +44,7 @@ class BusyKeys {
     const interrupted = Promise.allSettled([this.write(id, caller.signal)]);
     await cluster.advance(0.5 + (turn % 7) / 2);
     node.kill(turn % 4 === 0 ? 'power' : 'process');
+    node.disk.tearTail();
     caller.abort();
     await interrupted;
     await cluster.advance(3);
@@ -78,11 +79,11 @@ class BusyKeys {
   }
 }
 
-test('the clock of a busy key stops growing with each crash', async () => {
+test.for(['n1', 'n3'])('the clock of a busy key stops growing with each crash of %s', async (id) => {
   const cluster = await SimulatedCluster.start({ buckets });
   const keys = new BusyKeys(cluster);
   // The engine of n3 has no log that a crash could tear.
-  for (let turn = 0; turn < 80; turn++) await keys.crash('n3', turn);
+  for (let turn = 0; turn < 80; turn++) await keys.crash(id, turn);
   await keys.checkValues();
   expect(keys.entriesMax).toBeLessThanOrEqual(33);
 });
@@ -103,15 +104,24 @@ test('a write of a crowded key stays on its node while the disk hangs', async ()
   expect(await cluster.get('n1', 'status')).toEqual(['held']);
 });
 
-test('a key stays writable through 10,000 crashes', { tags: 'slow', timeout: 3_600_000 }, async () => {
-  // Time is compressed. No node runs for more than two seconds, so only the stored proof can compact the entries that torn logs add.
-  const settings = { ...shortGrace, tombstones: { grace_ms: 60_000 }, anti_entropy: { interval_ms: 400 } };
-  const cluster = await SimulatedCluster.start({ buckets, settings });
-  const keys = new BusyKeys(cluster);
-  for (let turn = 0; turn < 10_000; turn++) {
-    await keys.crash(cluster.ids[turn % 3] as string, turn);
-    if (turn % 50 === 0) await cluster.advance(1_900);
-  }
-  await keys.checkValues();
-  expect(keys.entriesMax).toBeLessThan(250);
-});
+/**
+ * With the default grace period, no clock is compacted during the test. Ten minutes between crashes would take 69 days, so the second
+ * case shrinks both that interval and the grace period, and still has about 140 crashes in each period.
+ */
+test.for([
+  ['in quick succession', {}, 0],
+  ['that span many grace periods', { ...shortGrace, anti_entropy: { interval_ms: 400 } }, 40],
+] as const)(
+  'a key stays writable through 10,000 crashes %s',
+  { tags: 'slow', timeout: 3_600_000 },
+  async ([, settings, pauseMs]) => {
+    const cluster = await SimulatedCluster.start({ buckets, settings });
+    const keys = new BusyKeys(cluster);
+    for (let turn = 0; turn < 10_000; turn++) {
+      await keys.crash(cluster.ids[turn % 3] as string, turn);
+      await cluster.advance(turn % 50 === 0 ? 1_900 : pauseMs);
+    }
+    await keys.checkValues();
+    expect(keys.entriesMax).toBeLessThan(50);
+  },
+);

@@ -137,7 +137,7 @@ export class SimulatedDisk {
       const applied = this.#random.below(writes.length + 1);
       for (let i = 0; i < applied; i++) this.#apply((writes[i] as WriteTask).operations);
       // The last append may be torn.
-      if (applied < writes.length && this.#random.percent(15)) this.#tearTail();
+      if (applied < writes.length && this.#random.percent(15)) this.tearTail();
     }
     this.#note(power ? 'lost power' : 'lost its process', tasks);
   }
@@ -444,7 +444,7 @@ export class SimulatedDisk {
     const applied =
       planned === undefined ? this.#random.percent(25) : (planned.applied ?? this.#random.percent(50));
     if (applied) this.#apply(operations);
-    else if (this.#random.percent(50)) this.#tearTail();
+    else if (this.#random.percent(50)) this.tearTail();
     this.#trace(
       () => `a write failed${applied ? ', but its batch was applied' : ''}`,
       operations.map(({ key }) => key),
@@ -490,10 +490,11 @@ export class SimulatedDisk {
       this.#apply((pending[i] as WriteTask).operations);
     }
     this.#state.loseUnsynced(kept);
-    if (lost > 0 && this.#random.percent(50)) this.#tearTail();
+    if (lost > 0 && this.#random.percent(50)) this.tearTail();
   }
 
-  #tearTail(): void {
+  /** Makes the next start find a torn log. */
+  tearTail(): void {
     // LMDB has no log whose tail could be lost.
     this.#tailDropped = this.#kind !== 'btree';
   }

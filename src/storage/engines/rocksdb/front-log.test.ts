@@ -120,6 +120,14 @@ describe('the front log', { tags: 'gate' }, () => {
     expect([engine.tailDropped, await listed(engine, keys)]).toEqual([true, named(19)]);
   });
 
+  test('rejects two garbled last entries, even after a power failure', async () => {
+    const files = new Map(readStoreFiles((await loggedStore()).path));
+    files.delete(join('rocksdb', syncRecordName));
+    const log = files.get(logName) as Buffer;
+    for (const at of [log.indexOf('value-18.'), log.indexOf('value-19.')]) log.fill(0x55, at, at + 9);
+    await expect(open(temporaryStore(files))).rejects.toMatchObject({ code: 'damaged' });
+  });
+
   test('rejects the loss of the commit that attached it, even after a power failure', async () => {
     const files = new Map(readStoreFiles((await loggedStore()).path));
     files.delete(join('rocksdb', syncRecordName));

@@ -40,7 +40,7 @@ export interface Database {
   /** The caller owns the result. */
   get(key: Uint8Array): Uint8Array | undefined;
   /** Commits a batch while no other commit is in flight. Gets don't see a synced batch before it is durable. */
-  write(operations: readonly EngineOperation[], sync: boolean): Promise<void>;
+  write(operations: readonly EngineOperation[], sync: boolean, isRecorded?: boolean): Promise<void>;
   /** Takes over packed operations and commits them. Gets may see them at once. Several calls may be in flight, but only one with `sync`. */
   apply(packed: Uint8Array<ArrayBuffer>, sync: boolean): Promise<void>;
 }
@@ -196,16 +196,19 @@ export class FrontLog {
     return value === undefined ? undefined : copyBytes(value);
   }
 
-  /** See `StorageEngine.write`. An empty synced batch makes all earlier writes durable. */
-  write(operations: readonly EngineOperation[], sync: boolean): Promise<void> {
+  /** See `StorageEngine.write`. An empty synced batch makes all earlier writes durable. Only the database can record a sync at once. */
+  write(operations: readonly EngineOperation[], sync: boolean, isRecorded = false): Promise<void> {
     return this.#inTurn(() => {
       const { fence, entryPagesMax } = this.#options;
       const pages = pagesFor(packedBytes(operations));
       const suits =
-        sync && pages <= entryPagesMax && !operations.some(({ key }) => equalBytes(key, fence.key));
+        sync &&
+        !isRecorded &&
+        pages <= entryPagesMax &&
+        !operations.some(({ key }) => equalBytes(key, fence.key));
       return suits && this.#attached !== undefined
         ? this.#append(operations, pages)
-        : this.#bypass(operations, sync, suits);
+        : this.#bypass(operations, sync, isRecorded, suits);
     });
   }
 
@@ -338,7 +341,12 @@ export class FrontLog {
     if (end - this.#released >= slots / 2) void this.#startCheckpoint();
   }
 
-  async #bypass(operations: readonly EngineOperation[], sync: boolean, suits: boolean): Promise<void> {
+  async #bypass(
+    operations: readonly EngineOperation[],
+    sync: boolean,
+    isRecorded: boolean,
+    suits: boolean,
+  ): Promise<void> {
     const { database } = this.#deps;
     const { fence, streakMin } = this.#options;
     if (this.#attached !== undefined) {
@@ -348,7 +356,7 @@ export class FrontLog {
       if (wasBrief) this.#streak = -briefUsePenalty * streakMin;
     }
     this.#streak = (suits && this.#directTasks === 0) || this.#streak < 0 ? this.#streak + 1 : 0;
-    if (this.#streak < streakMin) return await database.write(operations, sync);
+    if (this.#streak < streakMin) return await database.write(operations, sync, isRecorded);
     const stored = database.get(fence.key);
     this.#attachments++;
     this.#attached = { firstPage: this.#written, fencedValue: stored && new Uint8Array(stored) };

@@ -92,6 +92,7 @@ export function findEntries(
       // No acknowledged entry follows a page of the previous pass, so unreadable pages after it don't matter.
       if (hasEnded) continue;
       const state = stateOf(bytes, page, number - slots);
+      if (state === 'torn' && isOfLaterEntry(bytes, number, start)) return found('corrupt');
       hasEnded = state === 'old';
       isTorn ||= !hasEnded;
       isCorrupt ||= state === 'corrupt';
@@ -139,6 +140,14 @@ function stateOf(bytes: Buffer, page: Page | undefined, old: number): 'old' | 't
   const original = beforeFlippedBit(bytes);
   if (original !== undefined) return original.number === old ? 'old' : 'corrupt';
   return bytes.readUIntBE(at.number, pageNumberBytes) === old ? 'old' : 'torn';
+}
+
+/** Reads the header of an unreadable page. A later entry proves that the one at `start` was complete. */
+function isOfLaterEntry(bytes: Buffer, number: number, start: number): boolean {
+  const index = bytes.readUInt8(at.index);
+  const isSound =
+    bytes.readUIntBE(at.number, pageNumberBytes) === number && index < bytes.readUInt8(at.count);
+  return isSound && number - index > start;
 }
 
 /** Returns the page that differs in one bit of the first sector. In a later sector, a torn write could make the same difference. */

@@ -8,9 +8,9 @@ import { type ReadOptions, readPart } from '../../data-directory/read-only-file.
 import { number64 } from '../../number64.ts';
 import { put } from '../../stores/identity-format.ts';
 import type { LogFormat } from './front-log.ts';
-import { type LogFile, readLog } from './leveldb-log.ts';
+import { type LogFile, readableEntries, readLog } from './leveldb-log.ts';
 import { type LiveTable, liveFilesIn } from './manifest.ts';
-import { isLogName, type SyncRecord } from './sync-record.ts';
+import { isLogName, provenLengths, type SyncRecord } from './sync-record.ts';
 
 export type Manifest =
   | { readonly kind: 'corrupt'; readonly problem: string }
@@ -25,7 +25,8 @@ export type Manifest =
 
 export interface StoredLog extends LogFile {
   readonly name: string;
-  readonly bytes: Buffer;
+  /** Every intact entry, including those after an unreadable one. */
+  readonly readable: readonly Uint8Array[];
   /** Describes damage that no crash can explain. */
   readonly problem: string | undefined;
 }
@@ -83,16 +84,23 @@ export function readLogs(
   { oldest, synced }: { readonly oldest: number; readonly synced: SyncRecord },
   options?: ReadOptions,
 ): readonly StoredLog[] {
-  return [...new Set([...names, ...Object.keys(synced.logs)])]
+  const logs = [...new Set([...names, ...Object.keys(synced.logs)])]
     .filter((name) => isLogName(name) && numberOf(name) >= oldest)
     .sort((a, b) => numberOf(a) - numberOf(b))
     .map((name) => {
       const bytes = readPart(join(folder, name), options);
       const log = readLog(bytes);
-      const isCorrupt = log.state === 'corrupt' || log.end < (synced.logs[name] ?? 0);
-      const what = names.has(name) ? `is unreadable or ends early at offset ${log.end}` : 'is missing';
-      return { ...log, name, bytes, problem: isCorrupt ? `the log ${name} ${what}` : undefined };
+      return { ...log, name, readable: log.state === 'whole' ? log.entries : readableEntries(bytes) };
     });
+  const lengths = provenLengths(
+    synced,
+    logs.flatMap(({ readable }) => readable),
+  );
+  return logs.map((log) => {
+    const isCorrupt = log.state === 'corrupt' || log.end < (lengths[log.name] ?? 0);
+    const what = names.has(log.name) ? `is unreadable or ends early at offset ${log.end}` : 'is missing';
+    return { ...log, problem: isCorrupt ? `the log ${log.name} ${what}` : undefined };
+  });
 }
 
 export function numberOf(name: string): number {

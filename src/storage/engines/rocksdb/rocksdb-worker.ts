@@ -12,7 +12,7 @@ import { FieldReader, FieldWriter } from './packed-fields.ts';
 import { type DatabaseSettings, openDatabase } from './rocksdb-binding.ts';
 import { Cursor, type EntryVisitor } from './rocksdb-cursor.ts';
 import type { CursorStart, Page, ThreadCall, ThreadReply, ThreadRequest } from './storage-thread.ts';
-import { LogRecorder } from './sync-record.ts';
+import { LogRecorder, proofKey } from './sync-record.ts';
 
 type Call<Kind> = Extract<ThreadCall, { readonly kind: Kind }>;
 
@@ -49,7 +49,7 @@ async function handle(call: ThreadCall): Promise<Page | undefined> {
       return;
     case 'write':
       batchBuffer = call.buffer ?? batchBuffer;
-      await write(batchBuffer, call.length, call.sync);
+      await write(batchBuffer, call.length, call.sync, call.isRecorded);
       return;
     case 'apply':
       await write(call.buffer, call.buffer.byteLength, call.sync);
@@ -86,7 +86,12 @@ function reopen(outcome: Int32Array): void {
   }
 }
 
-async function write(buffer: ArrayBufferLike, length: number, sync: boolean): Promise<void> {
+async function write(
+  buffer: ArrayBufferLike,
+  length: number,
+  sync: boolean,
+  isRecorded = false,
+): Promise<void> {
   if (writeFailure !== undefined) throw writeFailure;
   try {
     commit(buffer, length);
@@ -94,6 +99,8 @@ async function write(buffer: ArrayBufferLike, length: number, sync: boolean): Pr
     const lengths = recorder.measure(database.getDBIntProperty('rocksdb.current-super-version-number'));
     await syncLog();
     recorder.record(lengths);
+    // This blocks, so no cursor can return the batch first.
+    if (isRecorded) recorder.sync();
   } catch (error) {
     writeFailure = error as Error;
     throw error;
@@ -110,9 +117,15 @@ async function syncLog(): Promise<void> {
 
 /** Atomically applies packed pairs of a key and a value. An absent value deletes its key. */
 function commit(buffer: ArrayBufferLike, length: number): void {
-  if (length === 0 || commitSinglePut(new FieldReader(buffer, length))) return;
+  if (length === 0) return;
+  const proof = recorder.takeProof();
+  if (proof === undefined && commitSinglePut(new FieldReader(buffer, length))) return;
   for (let attempt = 1; ; attempt++) {
     const transaction = new Transaction(database.store, { disableSnapshot: true });
+    if (proof !== undefined) {
+      transaction.putSync(proofKey, proof);
+      transaction.removeSync(proofKey);
+    }
     for (const batch = new FieldReader(buffer, length); !batch.atEnd; ) {
       const key = batch.take();
       const value = batch.takeOptional();

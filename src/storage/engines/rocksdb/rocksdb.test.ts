@@ -1,16 +1,23 @@
 /** Tests what the engine adds to the binding. test/acceptance/engines.test.ts covers the contract of all engines. */
 
+import { spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { readdirSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
+import { open as openFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import { RocksDatabase } from '@harperfast/rocksdb-js';
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { all, bytes, collect, put, text } from '../../../../test/acceptance/engine/engine-entries.ts';
-import { readStoreFiles, temporaryStore } from '../../../../test/acceptance/engine/store-files.ts';
+import {
+  frontLogRecorded,
+  readStoreFiles,
+  temporaryStore,
+} from '../../../../test/acceptance/engine/store-files.ts';
 import { systemEnv } from '../../../env/system-env.ts';
 import type { EngineOperation, EngineOptions, StorageEngine } from '../../engine.ts';
 import { openRocksEngine } from './rocksdb.ts';
+import { syncRecordName } from './sync-record.ts';
 
 type Files = Map<string, Buffer>;
 
@@ -154,6 +161,65 @@ describe('RocksDB', { tags: 'slow' }, () => {
     remove(files, 'OPTIONS');
     const engine = await open(temporaryStore(files));
     expect([engine.tailDropped, text(engine.get(bytes('logged')))]).toEqual([true, '6']);
+  });
+
+  test.for([true, false])(
+    'without the sync record, a hole is corrupt only if it was synced: %s',
+    async (sync) => {
+      const path = temporaryStore();
+      const engine = await open(path);
+      await engine.write(batch(1), { sync: true });
+      for (let count = 0; count < 5; count++) await engine.write(batch(30, 100), { sync });
+      const files = new Map(readStoreFiles(path));
+      remove(files, '.synced');
+      files.get(namesOf(files, '.log').at(-1) as string)?.fill(0, 4_096, 8_192);
+      const outcome = await open(temporaryStore(files)).catch((error) => error);
+      expect(outcome).toMatchObject(sync ? { code: 'damaged' } : { tailDropped: true });
+      expect(await collect(engine.entries(all))).toHaveLength(30);
+    },
+  );
+
+  test.for([7, 20])(
+    'after %i writes and a power failure, the loss of the last one is noticed',
+    async (count) => {
+      const path = temporaryStore();
+      const record = join('rocksdb', syncRecordName);
+      let durable = Buffer.alloc(0);
+      await using folder = await openFile(path);
+      // The engine syncs no other file in this way, except for the front log on other systems than Linux.
+      const datasync = vi.spyOn(Object.getPrototypeOf(folder), 'datasync').mockImplementation(async () => {
+        durable = readFileSync(join(path, record));
+      });
+      onTestFinished(() => datasync.mockRestore());
+      const engine = await open(path);
+      for (let at = 1; at <= count; at++) await engine.write([put('logged', `write-${at}.`)], { sync: true });
+      await frontLogRecorded(path);
+      await expect
+        .poll(() => durable.equals(readFileSync(join(path, record))), { timeout: 10_000 })
+        .toBe(true);
+      const files = new Map(readStoreFiles(path)).set(record, durable);
+      for (const contents of files.values()) {
+        const at = contents.indexOf(`write-${count}.`);
+        if (at >= 0) contents.fill(0, at);
+      }
+      await expect(open(temporaryStore(files))).rejects.toMatchObject({ code: 'damaged' });
+    },
+  );
+
+  test('a recorded write waits for its sync record, even if the front log is attached', (context) => {
+    if (spawnSync('strace', ['-o', '/dev/null', 'true']).status !== 0)
+      context.skip('strace is not installed or not permitted here');
+    const program = `
+      const { openRocksEngine } = await import('${new URL('rocksdb.ts', import.meta.url)}');
+      const engine = await openRocksEngine({ path: process.argv[1] });
+      const write = (options) => engine.write([{ kind: 'put', key: Buffer.from('k'), value: Buffer.from('v') }], options);
+      for (let count = 0; count < 20; count++) await write({ sync: true });
+      await write({ sync: true, isRecorded: true });
+      process.kill(process.pid, 'SIGKILL');`;
+    const node = [process.execPath, '--input-type=module', '-e', program, temporaryStore()];
+    const { stderr } = spawnSync('strace', ['-f', '-y', '-e', 'trace=fsync,fdatasync', ...node]);
+    const synced = [...`${stderr}`.matchAll(/sync\(\d+<.*\.(log|synced)>/g)].map(([, kind]) => kind);
+    expect(synced.slice(synced.lastIndexOf('log'), synced.lastIndexOf('log') + 2)).toEqual(['log', 'synced']);
   });
 
   test('a large store serves before the scrubber finds a corrupt block and stops it', async () => {

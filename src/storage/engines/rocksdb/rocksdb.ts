@@ -26,6 +26,7 @@ import {
   type KeyRange,
   type StorageEngine,
   type TableCompaction,
+  type WriteOptions,
 } from '../../engine.ts';
 import { measureShare } from '../../shared-disk.ts';
 import { type LargeValueOptions, withLargeValues } from '../../value-files/large-value-engine.ts';
@@ -163,7 +164,7 @@ class RocksEngine implements StorageEngine {
             const value = this.#reads.get(key);
             return value === undefined ? undefined : copyBytes(value);
           },
-          write: (operations, sync) => this.#commit(operations, sync),
+          write: (operations, sync, isRecorded) => this.#commit(operations, sync, isRecorded),
           apply: async (packed, sync) => {
             this.#reads.releaseSnapshot();
             await this.#thread.apply(packed, sync);
@@ -220,19 +221,20 @@ class RocksEngine implements StorageEngine {
     return this.#prefetches.add(key);
   }
 
-  async write(operations: readonly EngineOperation[], { sync }: { readonly sync: boolean }): Promise<void> {
+  async write(operations: readonly EngineOperation[], { sync, isRecorded }: WriteOptions): Promise<void> {
     this.#state.check();
     try {
-      await this.#log.write(operations, sync);
+      await this.#log.write(operations, sync, isRecorded);
     } catch (cause) {
       throw this.#fail(cause, 'writing to');
     }
   }
 
-  #commit(operations: readonly EngineOperation[], sync: boolean): Promise<void> {
+  #commit(operations: readonly EngineOperation[], sync: boolean, isRecorded = false): Promise<void> {
     return this.#writes.run(async () => {
       if (sync) this.#reads.hide(operations);
-      await this.#thread.write(operations, sync);
+      await this.#thread.write(operations, sync, isRecorded);
+      if (sync) this.#recorder.moved();
       this.#reads.show(operations);
     });
   }

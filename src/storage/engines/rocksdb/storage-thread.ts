@@ -38,6 +38,7 @@ export type ThreadCall =
       readonly buffer: ArrayBufferLike | undefined;
       readonly length: number;
       readonly sync: boolean;
+      readonly isRecorded: boolean;
     }
   | { readonly kind: 'apply'; readonly buffer: ArrayBuffer; readonly sync: boolean }
   | {
@@ -101,13 +102,13 @@ export class StorageThread {
   }
 
   /** Commits a batch. With `sync`, it also makes all earlier batches durable. Only one write may be in flight. */
-  write(operations: readonly EngineOperation[], sync: boolean): Promise<unknown> {
+  write(operations: readonly EngineOperation[], sync: boolean, isRecorded: boolean): Promise<unknown> {
     const batch = this.#batch;
     const known = batch.buffer;
     batch.clear();
     batch.addOperations(operations);
     const buffer = batch.buffer === known ? undefined : batch.buffer;
-    return this.#call({ kind: 'write', buffer, length: batch.length, sync });
+    return this.#call({ kind: 'write', buffer, length: batch.length, sync, isRecorded });
   }
 
   /** Like `write`, for packed operations that fill their buffer, which moves to the thread. Several calls may be in flight. */
