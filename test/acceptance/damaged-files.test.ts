@@ -6,6 +6,7 @@
 import { existsSync, readdirSync, rmSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { assert, describe, expect, test } from 'vitest';
+import { readRecordKey } from '../../src/core/layout/record-key.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import { openEngine } from '../../src/storage/engines/open-engine.ts';
 import { readManifest } from '../../src/storage/engines/rocksdb/rocksdb-files.ts';
@@ -20,7 +21,7 @@ import {
   openStore,
   restoreFiles,
 } from './engine/crashed-store.ts';
-import { pageBytes, seed } from './engine/engine-entries.ts';
+import { pageBytes, seed, text } from './engine/engine-entries.ts';
 import { type StoreFiles, temporaryStore } from './engine/store-files.ts';
 
 type Damage = keyof typeof damages;
@@ -163,10 +164,11 @@ async function checkSalvage(
   restoreFiles(path, files);
   const into = join(temporaryStore(), 'salvaged');
   const dropped: Dropped[] = [];
-  const options = { path, into, configured, signal: new AbortController().signal };
-  await salvageStore(
+  const listed: string[] = [];
+  const options = { path, into, configured, keepsStale: true, signal: new AbortController().signal };
+  const { records, stale } = await salvageStore(
     { env: systemEnv(), openEngine },
-    { ...options, onDropped: (each) => dropped.push(each) },
+    { ...options, onDropped: (each) => dropped.push(each), onStale: ({ key }) => listed.push(text(key)) },
   );
   expect([changedFiles(files, path), existsSync(join(path, 'lock'))], `the original after ${where}`).toEqual([
     [],
@@ -180,6 +182,15 @@ async function checkSalvage(
   expect([crashed.replicaId, completeStore], where).not.toContain(store.identity.replicaId);
   expect(completeStore, where).toBe(store.identity.formerReplicaId);
   expect(inventedStates(crashed, lost), where).toEqual([]);
+  // A store with peers leaves out the same records that this one reports.
+  const older = [...lost]
+    .filter(([, state]) => state !== 'absent')
+    .map(([name]) => text(readRecordKey(Buffer.from(name, 'hex').subarray(3))?.key));
+  const isAnyStale = stale.kept === records && listed.length === 0;
+  expect(
+    isAnyStale ? [] : older.filter((key) => !listed.includes(key)),
+    `older values after ${where}`,
+  ).toEqual([]);
   const isListed = dropped.some((each) => each.kind === 'part') || dropped.length >= lost.size;
   expect(isListed, `${lost.size} keys were lost without a report after ${where}`).toBe(true);
   expect(lost.size / crashed.history.size, where).toBeLessThanOrEqual(lostShareMax);

@@ -5,7 +5,7 @@
  */
 
 import { execFile } from 'node:child_process';
-import { readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
@@ -37,13 +37,39 @@ test('a node with peers rolls its log back, takes a new replica ID and rebuilds'
   expect(await missingKeys(node)).toEqual([]);
 });
 
-test('a node with the only replica of a bucket refuses to start', async () => {
+test('a node with the only replica of a bucket refuses to start, and its salvage leaves the rest to its peers', async () => {
   await using cluster = await RealCluster.start({
     flags: quickFlags,
     buckets: [...buckets, { name: 'scratch', replication: 1 }],
   });
-  await writeAndCorrupt(cluster.node(0));
-  await expectRefusal(cluster.node(0));
+  const node = cluster.node(0);
+  const own = keys.map((key) => ({ ...key, bucket: 'scratch' }));
+  for (const key of own) await retryingClient(node).put({ key, value: { data: Buffer.from('draft') } });
+  await writeAndCorrupt(node);
+  await expectRefusal(node);
+
+  const into = join(cluster.directory, 'salvaged');
+  expect((await salvage(node.data, into)).stdout).toMatch(/Records left out .*: 40\..*every copied record/s);
+  await replaceData(node, into);
+  expect(await missingKeys(node, [...own, ...keys])).toEqual([]);
+});
+
+test('the salvage of the last surviving replica rebuilds its empty peers', async () => {
+  await using cluster = await RealCluster.start({ flags: quickFlags, buckets });
+  const [node, ...peers] = [cluster.node(0), cluster.node(1), cluster.node(2)];
+  await writeAndCorrupt(node);
+  for (const peer of peers) await peer.kill('SIGKILL');
+  const into = join(cluster.directory, 'salvaged');
+  await salvage(node.data, into, '--keep-stale');
+  rmSync(node.data, { recursive: true });
+  renameSync(into, node.data);
+  node.start();
+  for (const peer of peers) {
+    rmSync(peer.data, { recursive: true });
+    peer.start();
+  }
+  const plain = keys.filter(({ bucket }) => bucket === 'default');
+  await expect.poll(() => missingKeys(cluster.node(1), plain), { timeout: 60_000 }).toEqual([]);
 });
 
 test('a single node refuses to start, and its salvaged copy serves the writes', async () => {
@@ -120,8 +146,12 @@ async function expectRefusal(node: RealNode): Promise<void> {
   ]);
 }
 
-function salvage(path: string, into: string): Promise<{ readonly stdout: string }> {
-  const words = [join(root, 'src/main.ts'), 'server', '--data', path, '--salvage-into', into];
+function salvage(
+  path: string,
+  into: string,
+  ...flags: readonly string[]
+): Promise<{ readonly stdout: string }> {
+  const words = [join(root, 'src/main.ts'), 'server', '--data', path, '--salvage-into', into, ...flags];
   return promisify(execFile)(process.execPath, words);
 }
 
@@ -132,9 +162,9 @@ async function replaceData(node: RealNode, path: string): Promise<void> {
   await node.ready();
 }
 
-async function missingKeys(node: RealNode): Promise<readonly string[]> {
+async function missingKeys(node: RealNode, wanted = keys): Promise<readonly string[]> {
   const missing: string[] = [];
-  for (const key of keys)
+  for (const key of wanted)
     if ((await retryingClient(node).get({ key })).versions.length === 0) missing.push(`${key.key}`);
   return missing;
 }

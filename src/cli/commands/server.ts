@@ -25,6 +25,17 @@ import { withShards } from '../shard-flags.ts';
 /** How long a supervisor waits before it reports its start anyway. It is idle while its nodes load, so its limit is longer than theirs. */
 const HOST_START_WAIT_MS = 30_000;
 
+interface CommandFlags extends ServerFlags {
+  nodes?: string;
+  shards?: string;
+  salvageInto?: string;
+  keepStale?: boolean;
+  printConfig?: boolean;
+  printAgreement?: boolean;
+  exitWithParent?: boolean;
+  devLinks?: boolean;
+}
+
 export function addServerCommand(program: Command, context: CommandContext): void {
   const command = addServerOptions(
     program
@@ -46,6 +57,10 @@ export function addServerCommand(program: Command, context: CommandContext): voi
         'copy what is readable in a corrupt data directory into an empty one, report what was dropped, and exit; the original is not modified',
       ).conflicts(['nodes', 'printConfig', 'printAgreement']),
     )
+    .option(
+      '--keep-stale',
+      'with --salvage-into, also copy the records that may have been replaced or deleted; only for when the other replicas are lost',
+    )
     .option('--print-config', 'print the effective configuration as JSON and exit')
     .option('--print-agreement', 'print the settings that all nodes must share as canonical JSON and exit')
     .addOption(new Option('--exit-with-parent', 'stop when the IPC channel to the parent closes').hideHelp())
@@ -54,83 +69,70 @@ export function addServerCommand(program: Command, context: CommandContext): voi
     );
   listUnder(command, 'Cluster options:', ['--cluster-id', '--replication', '--member', '--join', '--shards']);
   listUnder(command, 'Log options:', ['--log-level', '--log-format']);
-  command.action(
-    async ({
-      nodes,
-      shards,
-      salvageInto,
-      ...given
-    }: ServerFlags & {
-      nodes?: string;
-      shards?: string;
-      salvageInto?: string;
-      printConfig?: boolean;
-      printAgreement?: boolean;
-      exitWithParent?: boolean;
-      devLinks?: boolean;
-    }) => {
-      const { terminal } = context;
-      const isPrinting = given.printConfig === true || given.printAgreement === true;
-      let flags = given;
-      let loaded: ParsedConfig;
-      try {
-        flags = withConfigFile(flags, terminal);
-        if (nodes !== undefined) {
-          if (shards !== undefined) throw new ConfigError(['--shards and --nodes cannot be used together']);
-          if (isPrinting) throw new ConfigError(['to print a configuration, use --node instead of --nodes']);
-          const ids = nodes.split(',').map((id) => id.trim());
-          context.exit(await runHost(await planHostNodes(ids, flags, terminal, isNewMember), flags));
-          return;
-        }
-        if (shards !== undefined) flags = withShards(flags, shards, terminal);
-        loaded = loadConfig({ ...flags, isForAnyMember: isPrinting && given.printConfig !== true }, terminal);
-        if (salvageInto !== undefined) {
-          const { salvage } = await import('../salvage.ts');
-          context.exit(await salvage(loaded.config, salvageInto, terminal));
-          return;
-        }
-        if (!isPrinting) {
-          const { config } = loaded;
-          requireStoredShards(config);
-          if (!isSupervisedShard(loaded, flags)) await requireOwnDirectory(config, () => isNewMember(config));
-        }
-        if (!isPrinting && loaded.machine !== undefined) {
-          context.exit(await runHost(planShards(loaded.config, flags, terminal), flags));
-          return;
-        }
-        if (flags.devLinks === true && (process.send === undefined || loaded.config.cluster.id !== 'dev'))
-          throw new ConfigError(['--dev-links works only in the nodes that "kindred dev" starts']);
-      } catch (error) {
-        context.exit(reportFailedCheck(error as Error, terminal));
+  command.action(async ({ nodes, shards, salvageInto, keepStale = false, ...given }: CommandFlags) => {
+    const { terminal } = context;
+    const isPrinting = given.printConfig === true || given.printAgreement === true;
+    let flags = given;
+    let loaded: ParsedConfig;
+    try {
+      flags = withConfigFile(flags, terminal);
+      if (nodes !== undefined) {
+        if (shards !== undefined) throw new ConfigError(['--shards and --nodes cannot be used together']);
+        if (isPrinting) throw new ConfigError(['to print a configuration, use --node instead of --nodes']);
+        const ids = nodes.split(',').map((id) => id.trim());
+        context.exit(await runHost(await planHostNodes(ids, flags, terminal, isNewMember), flags));
         return;
       }
-      if (isPrinting) {
-        const { config, machine } = loaded;
-        const text =
-          flags.printConfig === true
-            ? JSON.stringify(configurationFile(config, machine), null, 2)
-            : canonicalConfiguration(config);
-        terminal.out(`${text}\n`);
-        for (const warning of loaded.warnings) terminal.err(`warning: ${warning}\n`);
+      if (keepStale && salvageInto === undefined)
+        throw new ConfigError(['--keep-stale needs --salvage-into']);
+      if (shards !== undefined) flags = withShards(flags, shards, terminal);
+      loaded = loadConfig({ ...flags, isForAnyMember: isPrinting && given.printConfig !== true }, terminal);
+      if (salvageInto !== undefined) {
+        const { salvage } = await import('../salvage.ts');
+        context.exit(
+          await salvage(loaded.config, { directory: salvageInto, keepsStale: keepStale }, terminal),
+        );
         return;
       }
-      // Do this before opening the log, which also listens for IPC messages and would discard the first one.
-      const links: LinkOverrides =
-        flags.devLinks === true
-          ? await (await import('../../dev/cuttable-network.ts')).linksFromParent()
-          : {};
-      // Storage, gRPC and metrics are slow to load, so load them only once the node is going to start.
-      const { openNodeLog } = await import('../../server/node-log.ts');
-      const nodeLog = openNodeLog(loaded.config);
-      for (const warning of loaded.warnings) nodeLog.log.warn(warning);
-      const { bytes: budgetBytes, source } = loaded.budget;
-      nodeLog.log.info(
-        { budgetBytes, source },
-        `the memory budget is ${Math.round(budgetBytes / 2 ** 20)} MiB`,
-      );
-      context.exit(await runNode(loaded, nodeLog, flags.exitWithParent === true, links));
-    },
-  );
+      if (!isPrinting) {
+        const { config } = loaded;
+        requireStoredShards(config);
+        if (!isSupervisedShard(loaded, flags)) await requireOwnDirectory(config, () => isNewMember(config));
+      }
+      if (!isPrinting && loaded.machine !== undefined) {
+        context.exit(await runHost(planShards(loaded.config, flags, terminal), flags));
+        return;
+      }
+      if (flags.devLinks === true && (process.send === undefined || loaded.config.cluster.id !== 'dev'))
+        throw new ConfigError(['--dev-links works only in the nodes that "kindred dev" starts']);
+    } catch (error) {
+      context.exit(reportFailedCheck(error as Error, terminal));
+      return;
+    }
+    if (isPrinting) {
+      const { config, machine } = loaded;
+      const text =
+        flags.printConfig === true
+          ? JSON.stringify(configurationFile(config, machine), null, 2)
+          : canonicalConfiguration(config);
+      terminal.out(`${text}\n`);
+      for (const warning of loaded.warnings) terminal.err(`warning: ${warning}\n`);
+      return;
+    }
+    // Do this before opening the log, which also listens for IPC messages and would discard the first one.
+    const links: LinkOverrides =
+      flags.devLinks === true ? await (await import('../../dev/cuttable-network.ts')).linksFromParent() : {};
+    // Storage, gRPC and metrics are slow to load, so load them only once the node is going to start.
+    const { openNodeLog } = await import('../../server/node-log.ts');
+    const nodeLog = openNodeLog(loaded.config);
+    for (const warning of loaded.warnings) nodeLog.log.warn(warning);
+    const { bytes: budgetBytes, source } = loaded.budget;
+    nodeLog.log.info(
+      { budgetBytes, source },
+      `the memory budget is ${Math.round(budgetBytes / 2 ** 20)} MiB`,
+    );
+    context.exit(await runNode(loaded, nodeLog, flags.exitWithParent === true, links));
+  });
 }
 
 async function isNewMember(config: Config): Promise<boolean> {

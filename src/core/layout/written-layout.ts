@@ -63,7 +63,7 @@ export function ownershipOf(layout: Layout, buckets: Iterable<Bucket>): Ownershi
  */
 export function decideLayout(written: string | undefined, now: Ownership, hash: Hash64): LayoutDecision {
   if (written === undefined) return { kind: 'serve', remember: textOf(now) };
-  const before = parse(written, now.partitions);
+  const before = parseOwnership(written, now.partitions);
   if (before === undefined) return { kind: 'corrupt' };
   const after: Ownership = {
     ...now,
@@ -175,7 +175,7 @@ function textOf({ members, copies, policies }: Ownership): string {
 }
 
 /** Parses a stored layout. The text omits the partition count, which is stored separately and never changes. */
-function parse(text: string, partitions: number): Ownership | undefined {
+export function parseOwnership(text: string, partitions: number): Ownership | undefined {
   try {
     const { members, copies, policies } = JSON.parse(text) as {
       readonly members: readonly LayoutMember[];

@@ -24,7 +24,7 @@ import {
   transactionOf,
 } from '../engines/btree/btree-pages.ts';
 import { openValue } from '../value-envelope.ts';
-import { type FoundEntry, leniently } from './salvage-source.ts';
+import { type Doubt, type FoundEntry, leniently } from './salvage-source.ts';
 
 type Report = (problem: string) => void;
 type Found = Generator<FoundEntry | undefined, undefined>;
@@ -64,6 +64,8 @@ class BtreeSalvage {
   /** One byte for each page, which is 1 if the tree reaches it. */
   readonly #reached: Uint8Array;
   readonly #lost: Range[] = [];
+  /** Is set if the tree may be older than the last commit. */
+  #doubt: Doubt | undefined;
 
   constructor(file: ReadOnlyFile, report: Report) {
     this.#file = file;
@@ -86,6 +88,7 @@ class BtreeSalvage {
     const [meta] = metas.sort((a, b) => ageOf(b) - ageOf(a));
     const newest = meta === undefined ? 0 : ageOf(meta);
     const isLatest = metas.length === 2 && metas.every(({ transaction }) => transaction <= newest);
+    if (!isLatest) this.#doubt = 'any-key';
     if (meta === undefined) this.#lost.push(allKeys);
     else if (meta.main.root !== noRoot) {
       const bounds = {
@@ -117,7 +120,7 @@ class BtreeSalvage {
     this.#reached[number] = 1;
     for (const [at, node] of nodes.entries()) {
       const own = { from: at === 0 ? range.from : node.key, to: nodes[at + 1]?.key ?? range.to };
-      if (isLeaf) yield [node.key, this.#valueOf(node)];
+      if (isLeaf) yield [node.key, this.#valueOf(node), this.#doubt];
       else yield* this.#walk(meta, node.child, depth + 1, own, range);
     }
   }
@@ -153,13 +156,12 @@ class BtreeSalvage {
       );
       earlier.push(leaf);
       if (this.#reached[leaf.number] === 1) continue;
-      for (const entry of this.#intactEntries(leaf.number)) {
-        const [key] = entry;
+      for (const [key, value] of this.#intactEntries(leaf.number)) {
         const isReplaced = newer.some(
           ({ first, last }) => compareBytes(first, key) <= 0 && compareBytes(key, last) <= 0,
         );
         if (!isReplaced && (isNewer(leaf.transaction) || this.#lost.some((range) => contains(range, key))))
-          yield entry;
+          yield [key, value, this.#doubt ?? 'range'];
       }
     }
   }

@@ -24,11 +24,17 @@ import { IdentityError } from '../stores/identity-format.ts';
 import { openValue } from '../value-envelope.ts';
 import { btreeSource } from './btree-source.ts';
 import { rocksDbSource } from './rocksdb-source.ts';
-import type { FoundEntry, SalvageSource } from './salvage-source.ts';
-import { type ConfiguredIdentity, type SalvagedIdentity, salvagedIdentity } from './salvaged-identity.ts';
+import type { Doubt, FoundEntry, SalvageSource } from './salvage-source.ts';
+import {
+  type ConfiguredIdentity,
+  identityOf,
+  type SalvagedIdentity,
+  salvagedIdentity,
+} from './salvaged-identity.ts';
+import { keepAll, type StaleRule, staleRuleOf } from './stale-entries.ts';
 
 export type Dropped =
-  /** The keys in that part are unknown. They are absent, or have an older value. */
+  /** The keys in that part are unknown. */
   | { readonly kind: 'part'; readonly problem: string }
   | { readonly kind: 'record'; readonly name: RecordName }
   /** An entry of the identity, a hint or other bookkeeping. */
@@ -38,8 +44,12 @@ export interface SalvageOptions {
   readonly path: string;
   readonly into: string;
   readonly configured: ConfiguredIdentity;
+  /** Keeps the records that may be stale, even in a store with peers (stale-entries.ts). */
+  readonly keepsStale?: boolean | undefined;
   readonly signal: AbortSignal;
   readonly onDropped: (dropped: Dropped) => void;
+  /** Is called for each kept record that may be stale, unless the unreadable part may have had any key. */
+  readonly onStale?: (name: RecordName) => void;
   readonly onProgress?: (records: number) => void;
 }
 
@@ -51,9 +61,19 @@ export interface SalvageDependencies {
 export interface Salvage extends Pick<SalvagedIdentity, 'assumed'> {
   /** The number of copied records, including tombstones. */
   readonly records: number;
+  /** The numbers of records that may be stale. */
+  readonly stale: { readonly kept: number; readonly dropped: number };
 }
 
-const prefix = { identity: 0x00, record: 0x01, tree: 0x04, exchange: 0x07 } as const;
+const prefix = {
+  identity: 0x00,
+  record: 0x01,
+  hint: 0x02,
+  tree: 0x04,
+  exchange: 0x07,
+  journal: 0x0b,
+} as const;
+const withValues: readonly (number | undefined)[] = [prefix.record, prefix.hint, prefix.journal];
 const recordKeyOffset = 3;
 const batchBytes = 2 ** 20;
 const stepsPerYield = 1_024;
@@ -135,11 +155,23 @@ async function copyEntries(
   copy: StorageEngine,
   options: SalvageOptions,
 ): Promise<Salvage> {
-  const { path, signal, onDropped, configured } = options;
+  const { path, signal, onDropped, configured, keepsStale = false } = options;
   const [source, folder]: [SalvageSource, string] =
     copy.kind === 'lsm' ? [rocksDbSource, 'rocksdb'] : [btreeSource, 'btree'];
   const identity: FoundEntry[] = [];
   const samples: Uint8Array[] = [];
+  const stale = { kept: 0, dropped: 0 };
+  let rule: StaleRule | undefined;
+  // The identity sorts first. If a source finds it only later, the store counts as having peers.
+  const isKept = (key: Uint8Array, doubt: Doubt): boolean => {
+    if (!withValues.includes(key[0])) return true;
+    rule ??= keepsStale ? keepAll : staleRuleOf(identityOf(identity));
+    const name = recordNameOf(key);
+    const keeps = rule.keeps(name?.bucket);
+    if (name !== undefined) stale[keeps ? 'kept' : 'dropped']++;
+    if (name !== undefined && keeps && doubt === 'range') options.onStale?.(name);
+    return keeps;
+  };
   // An empty store would start as a new one, so the first write makes the copy unusable until it has its identity.
   await copy.write([putEntry('ended-clean', Uint8Array.of(0))], { sync: true });
   let batch: EngineOperation[] = [];
@@ -155,30 +187,40 @@ async function copyEntries(
     }
     signal.throwIfAborted();
     if (entry === undefined) continue;
-    const [key, value] = entry;
+    const [key, value, doubt] = entry;
     if (openValue(crc32, key, value) === undefined) onDropped(droppedEntry(key));
     else if (key[0] === prefix.identity) identity.push(entry);
-    else if (!describesRecords(key)) {
+    else if (!describesRecords(key, keepsStale) && (doubt === undefined || isKept(key, doubt))) {
       batch.push({ kind: 'put', key, value });
       bytes += key.length + value.length;
-      if (key[0] !== prefix.record) continue;
-      if (records++ < sampledRecords) samples.push(key);
+      if (key[0] === prefix.record && records++ < sampledRecords) samples.push(key);
     }
   }
-  const { operations, assumed } = salvagedIdentity(identity, configured, env.random);
+  const isOutdated = rule?.isAlone === true;
+  const { operations, assumed } = salvagedIdentity(identity, { configured, isOutdated }, env.random);
   if (assumed.includes('partitions')) await requirePartitions(samples, configured.partitions);
   await copy.write(batch, { sync: true });
   await copy.write(operations, { sync: true });
-  return { records, assumed };
+  return { records, stale, assumed };
 }
 
-/** Merkle trees and completed exchanges would vouch for records that are gone. The node builds them again. */
-function describesRecords([first, second]: Uint8Array): boolean {
-  return first === prefix.tree || (first === prefix.exchange && second === 0x01);
+/**
+ * Merkle trees and completed exchanges would vouch for records that are gone. The node builds them again. With their fences, several
+ * copies that keep stale records would reject each other.
+ */
+function describesRecords([first, second]: Uint8Array, dropsFences: boolean): boolean {
+  return (
+    first === prefix.tree ||
+    (first === prefix.exchange && (second === 0x01 || (dropsFences && second === 0x02)))
+  );
+}
+
+function recordNameOf(key: Uint8Array): RecordName | undefined {
+  return key[0] === prefix.record ? readRecordKey(key.subarray(recordKeyOffset)) : undefined;
 }
 
 function droppedEntry(key: Uint8Array): Dropped {
-  const name = key[0] === prefix.record ? readRecordKey(key.subarray(recordKeyOffset)) : undefined;
+  const name = recordNameOf(key);
   return name === undefined ? { kind: 'entry', key } : { kind: 'record', name };
 }
 

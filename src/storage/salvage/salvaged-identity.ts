@@ -6,11 +6,12 @@
 import { newestFormat } from '../../core/format-numbers.ts';
 import { crc32 } from '../../env/crc32.ts';
 import type { Random } from '../../env/env.ts';
-import type { EngineOperation } from '../engine.ts';
+import type { EngineOperation, StorageEngine } from '../engine.ts';
 import { logFormat } from '../engines/rocksdb/rocksdb-files.ts';
 import { putEntry, readEntry, readNumber } from '../migration/raw-identity.ts';
 import { completeStoreEntry } from '../stores/exchange-store.ts';
 import { IdentityError, remove } from '../stores/identity-format.ts';
+import type { FoundEntry } from './salvage-source.ts';
 
 /** The configured names, which replace those that are lost. */
 export interface ConfiguredIdentity {
@@ -25,14 +26,22 @@ export interface SalvagedIdentity {
   readonly assumed: readonly (keyof ConfiguredIdentity)[];
 }
 
-/** `entries` has the intact identity entries. Throws IdentityError if the store is too new, or if a lost name can't be assumed. */
+/** Returns the identity as a store. An entry replaces an earlier one with the same key. */
+export function identityOf(entries: readonly FoundEntry[]): Pick<StorageEngine, 'get'> {
+  return { get: (key) => entries.findLast(([own]) => Buffer.from(own).equals(key))?.[1] };
+}
+
+/**
+ * `entries` has the intact identity entries. With `isOutdated`, any peer that has collected a tombstone rejects the store. Throws
+ * IdentityError if the store is too new, or if a lost name can't be assumed.
+ */
 export function salvagedIdentity(
-  entries: readonly (readonly [Uint8Array, Uint8Array])[],
-  configured: ConfiguredIdentity,
+  entries: readonly FoundEntry[],
+  { configured, isOutdated }: { readonly configured: ConfiguredIdentity; readonly isOutdated: boolean },
   random: Pick<Random, 'id53'>,
 ): SalvagedIdentity {
   const usable = entries.filter(([, value]) => !Buffer.from(value).equals(logFormat.fence.value));
-  const store = { get: (key: Uint8Array) => usable.findLast(([own]) => Buffer.from(own).equals(key))?.[1] };
+  const store = identityOf(usable);
   const format = readNumber(store, 'format') ?? newestFormat;
   if (format > newestFormat)
     throw new IdentityError(
@@ -70,5 +79,10 @@ export function salvagedIdentity(
     putEntry('buffered-dots', Uint8Array.of(1)),
     completeStoreEntry(crc32, replica),
   ];
+  if (isOutdated)
+    operations.push(
+      putEntry('former-replica', readNumber(store, 'former-replica') || replica),
+      putEntry('former-mark', 1),
+    );
   return { operations, assumed };
 }

@@ -8,6 +8,9 @@ export interface LiveTable {
   readonly level: number;
   readonly bytes: number;
   readonly smallest: KeyVersion;
+  readonly largest: KeyVersion;
+  /** No entry of the table has a greater sequence number. */
+  readonly sequenceMax: number;
 }
 
 /** The live tables, by file number, and the oldest log that is still needed. */
@@ -61,13 +64,11 @@ export function liveFilesIn(edits: readonly Uint8Array[]): LiveFiles | undefined
         case 7: // new file: level, number, size, smallest key, largest key
         case 103: {
           const [level, number, bytes] = [varint(), varint(), varint()];
-          tables.set(number, { number, level, bytes, smallest: versionOf(reader.field()) });
-          reader.field();
-          if (tag === 7) break;
+          const [smallest, largest] = [versionOf(reader.field()), versionOf(reader.field())];
           // RocksDB adds two sequence numbers and a list of properties.
-          varint();
-          varint();
-          while (varint() > lastPropertyTag) reader.field();
+          const sequenceMax = tag === 7 ? Number.POSITIVE_INFINITY : Math.max(varint(), varint());
+          while (tag !== 7 && varint() > lastPropertyTag) reader.field();
+          tables.set(number, { number, level, bytes, smallest, largest, sequenceMax });
           break;
         }
         default:

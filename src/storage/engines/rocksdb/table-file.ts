@@ -13,6 +13,8 @@ import { hashedBytesMin, xxh3Low } from './xxh3.ts';
 export interface TableOptions extends ReadOptions {
   /** Is called for each unreadable part. Unless it throws, the table continues after that part. */
   readonly onCorrupt: (problem: string) => void;
+  /** Is called at each place in the order of the entries where some may be missing. */
+  readonly onGap?: () => void;
 }
 
 interface Handle {
@@ -57,12 +59,15 @@ export function* tableEntries(path: string, options: TableOptions): Generator<Ta
     const layout = layoutOf(file);
     if (layout === undefined) {
       options.onCorrupt('its index is unreadable, so entries at its end may be missing');
-      return yield* entriesWithoutIndex(file);
+      yield* entriesWithoutIndex(file);
+      return void options.onGap?.();
     }
     for (const handle of layout.data) {
       const entries = dataEntries(readBlock(file, handle, layout.salt));
-      if (entries === undefined) options.onCorrupt(unreadable(handle));
-      else yield* entries;
+      if (entries === undefined) {
+        options.onCorrupt(unreadable(handle));
+        options.onGap?.();
+      } else yield* entries;
     }
   } finally {
     file.close();
