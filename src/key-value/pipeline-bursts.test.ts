@@ -9,8 +9,8 @@ test('many streams together start only a few reads before the size of the values
   const admission = new Admission({ env }, { requestsInFlightMax: 4096, bytesInFlightMax: 2 ** 24 });
   const execute = vi.fn(() => new Promise(() => {}));
   const operations = { isRead: () => true, isRenewal: () => false, execute };
-  const limits = { batchBytesMax: 2 ** 20 };
-  const options = { operationsMax: 100, limits, requestMs: 1_000, requestMsMax: 1_000 };
+  const times = { requestMs: 1_000, requestMsMax: 1_000, deadlineMarginMs: 0 };
+  const options = { ...times, operationsMax: 100, limits: { batchBytesMax: 2 ** 20 } };
   const request = PipelineRequest.create({ operations: Array.from({ length: 64 }, (_, id) => ({ id })) });
   for (let stream = 0; stream < 20; stream++) {
     const call = { deadlineMs: Number.POSITIVE_INFINITY, keep() {}, pause() {}, resume() {} };
