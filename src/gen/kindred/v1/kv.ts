@@ -187,9 +187,9 @@ export interface PutRequest {
     /**
      * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
      * expiration time applies. If any of those values has no expiration time, the new version never expires. An
-     * absent key gets the bucket's default TTL. Outside of linearizable buckets, an expired value passes on the length
-     * of its TTL, and the write fails with `CONFLICT` if the value was deleted after `context` was read. If you set this
-     * field, it must be true.
+     * absent key gets the bucket's default TTL. If the value has expired, the write restarts its TTL, applies the
+     * default TTL or fails with `CONFLICT`, so that the value doesn't become permanent. The write also fails if the
+     * value was deleted after `context` was read. If you set this field, it must be true.
      */
     { $case: "keepExpiry"; value: boolean }
     | //

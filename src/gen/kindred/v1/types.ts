@@ -1058,10 +1058,11 @@ export interface WriteOptions {
   /**
    * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry any
    * write. If Kindred can't tell whether an earlier attempt was applied, a marked retry fails with `ABORTED`
-   * (`REQUEST_FORGOTTEN`), whereas an unmarked one is executed. See also `UpdateRequest.options`.
+   * (`REQUEST_FORGOTTEN`). See also `UpdateRequest.options`.
    *
-   * Set it to false on a first attempt. If it is unset, and the write has an ID but no start deadline, a put or delete
-   * in a last-write-wins bucket first asks the other replicas, which takes one more round trip.
+   * Set it to false on a first attempt, unless a proxy may resend the message unchanged. If it is unset, a write with
+   * an ID but no start deadline may be a retry. In a last-write-wins bucket, such a put or delete takes one more round
+   * trip. After a restore, or in a linearizable bucket, such a write can also fail with `REQUEST_FORGOTTEN`.
    */
   retry?:
     | boolean

@@ -235,10 +235,11 @@ pub struct WriteOptions {
     pub request_id: ::prost::bytes::Bytes,
     /// Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry any
     /// write. If Kindred can't tell whether an earlier attempt was applied, a marked retry fails with `ABORTED`
-    /// (`REQUEST_FORGOTTEN`), whereas an unmarked one is executed. See also `UpdateRequest.options`.
+    /// (`REQUEST_FORGOTTEN`). See also `UpdateRequest.options`.
     ///
-    /// Set it to false on a first attempt. If it is unset, and the write has an ID but no start deadline, a put or delete
-    /// in a last-write-wins bucket first asks the other replicas, which takes one more round trip.
+    /// Set it to false on a first attempt, unless a proxy may resend the message unchanged. If it is unset, a write with
+    /// an ID but no start deadline may be a retry. In a last-write-wins bucket, such a put or delete takes one more round
+    /// trip. After a restore, or in a linearizable bucket, such a write can also fail with `REQUEST_FORGOTTEN`.
     #[prost(bool, optional, tag="7")]
     pub retry: ::core::option::Option<bool>,
     /// The start deadline of this attempt, on the clock that `ProbeService.Probe` reports. If the write hasn't started by
@@ -1894,9 +1895,9 @@ pub mod put_request {
         ExpireTime(::prost_types::Timestamp),
         /// Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
         /// expiration time applies. If any of those values has no expiration time, the new version never expires. An
-        /// absent key gets the bucket's default TTL. Outside of linearizable buckets, an expired value passes on the length
-        /// of its TTL, and the write fails with `CONFLICT` if the value was deleted after `context` was read. If you set this
-        /// field, it must be true.
+        /// absent key gets the bucket's default TTL. If the value has expired, the write restarts its TTL, applies the
+        /// default TTL or fails with `CONFLICT`, so that the value doesn't become permanent. The write also fails if the
+        /// value was deleted after `context` was read. If you set this field, it must be true.
         #[prost(bool, tag="8")]
         KeepExpiry(bool),
         /// Stores a version that never expires, even if the bucket has a default TTL. If you set this field, it must be true.
