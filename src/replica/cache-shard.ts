@@ -120,7 +120,12 @@ export class CacheShard {
   }
 
   /** `lookups` is the number of lookups in the whole cache, including this one. */
-  get(recordKey: Uint8Array, suffix: Uint8Array, lookups: number, isReplaced: boolean): CachedRecord | undefined {
+  get(
+    recordKey: Uint8Array,
+    suffix: Uint8Array,
+    lookups: number,
+    isReplaced: boolean,
+  ): CachedRecord | undefined {
     const entry = this.#entries.find(recordKey, suffix);
     if (entry === noEntry) return undefined;
     const before = this.#entries.number(entry, lastHit);

@@ -87,7 +87,7 @@ describe('shards', () => {
       bytes: new Uint8Array(length).fill(at + 1),
     }));
     for (const { key, bytes } of records) shard.set(key, suffix, bytes);
-    const found = records.map(({ key }) => shard.get(key, suffix, 1)?.record);
+    const found = records.map(({ key }) => shard.get(key, suffix, 1, false)?.record);
     expect(records.map(({ bytes }, at) => found[at] === bytes)).toEqual([true, true, false, false, true]);
     expect(found.map((bytes) => bytes && hash64(bytes))).toEqual(records.map(({ bytes }) => hash64(bytes)));
   });
