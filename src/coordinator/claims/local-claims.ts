@@ -54,7 +54,8 @@ export class LocalClaims {
     const place = records.place(recordKey);
     const keyHash = crc32(recordKey) % 2 ** 21;
     let worst: Grant = this.#hearsEndedProcess(call) ? 'held' : 'granted';
-    let isForgetful = !isReliable(storeState.ofKey(recordKey));
+    // The gaps cover a new store's first ten minutes, so it needn't also wait for a region that may be down for days.
+    let isForgetful = !isReliable(storeState.ofKey(recordKey), true);
     for (const [at, id] of call.requestIds.entries()) {
       const requestId = isOwn ? id : copyBytes(id);
       const known = records.findWrite(recordKey, requestId);

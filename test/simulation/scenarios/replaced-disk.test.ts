@@ -3,8 +3,10 @@
 /** A store that replaces a lost one has forgotten the writes that the node acknowledged, so a quorum can't rely on it yet. */
 
 import { expect, test } from 'vitest';
+import { retryWindowMs } from '../../../src/core/linearizable/request-history.ts';
 import { ConsistencyLevel, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
-import { at, collect, names } from './harness/requests.ts';
+import { withId } from '../../support/transaction-parts.ts';
+import { at, collect, increment, keyOf, names } from './harness/requests.ts';
 import { localBucket, locks, noAntiEntropy } from './harness/settings.ts';
 import { type ClusterOptions, SimulatedCluster } from './harness/simulated-cluster.ts';
 
@@ -262,4 +264,16 @@ test('a quorum of all regions relies on a new store only once it has synced with
   await cluster.advance(15_000);
   await cluster.kill('us');
   expect(await cluster.get('eu2', 'k')).toEqual(['v']);
+});
+
+test('a new store coordinates local updates with a request ID during a long outage of another region', async () => {
+  const regions = { eu: 3, us: 1 };
+  const cluster = await SimulatedCluster.start({ regions, buckets: [localBucket('default', regions)] });
+  await cluster.advance(2_000);
+  await cluster.kill('us');
+  await cluster.wipe('eu1');
+  await cluster.start('eu1');
+  await cluster.advance(retryWindowMs + 25_000);
+  await cluster.node('eu1').keyValue.update({ key: keyOf('n'), changes: increment(), ...withId(1) });
+  expect(await cluster.get('eu2', 'n')).toEqual(['1']);
 });
