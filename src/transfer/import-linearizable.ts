@@ -67,9 +67,11 @@ export async function importLinearizable(asked: LinearizableImport): Promise<Lin
  * leader for that.
  */
 function gapOptions({ record, nowMicros }: LinearizableImport): Partial<WriteOptions> | undefined {
-  return recentChange(record, nowMicros) === undefined
-    ? undefined
-    : { requestId: new Uint8Array(requestIdBytes), retry: false };
+  if (recentChange(record, nowMicros) === undefined) return undefined;
+  // A leader on the previous release stores the ID, and would take a later import with the same one for a retry.
+  const requestId = Buffer.alloc(requestIdBytes);
+  requestId.writeDoubleBE(nowMicros);
+  return { requestId, retry: false };
 }
 
 async function putValue(

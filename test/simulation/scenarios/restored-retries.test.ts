@@ -5,8 +5,10 @@ import { requestsMax } from '../../../src/core/linearizable/applied-requests.ts'
 import { retryWindowMs } from '../../../src/core/linearizable/request-history.ts';
 import { Mutation } from '../../../src/gen/kindred/v1/kv.ts';
 import { ErrorReason, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
+import { previousRelease, releaseCommits } from '../../../tools/releases.ts';
 import { withGeneratedId, withId } from '../../support/transaction-parts.ts';
-import { increment, keyOf, names, ttl } from './harness/requests.ts';
+import { releasedProgram, thisRelease } from '../world/node-program.ts';
+import { collect, increment, keyOf, names, ttl } from './harness/requests.ts';
 import { policies, slow, start } from './harness/rewound-bucket.ts';
 
 type Store = Awaited<ReturnType<typeof start>>;
@@ -114,4 +116,39 @@ test('a transaction is not applied again, even after later writes have filled th
       await restored.update('count', increment(), marked(100 * round + at, false));
   }
   expect(await restored.get('count')).toEqual([`${6 + 2 * requestsMax}`]);
+});
+
+test('a transaction is not applied again although the backup lacks its first key', async () => {
+  const mutations = [
+    Mutation.create({ op: { $case: 'delete', value: { key: keyOf('b:a') } } }),
+    Mutation.create({ op: { $case: 'update', value: { key: keyOf('b:count'), changes: increment() } } }),
+  ];
+  const transact = ({ cluster }: Store, how: object) =>
+    cluster.node('n3').keyValue.transact({ mutations, ...how });
+  const original = await start('linearizable');
+  await transact(original, withGeneratedId(1));
+  const restored = await restoreOf(original, 'linearizable');
+  await expect(transact(restored, withGeneratedId(1, true))).rejects.toMatchObject(forgotten);
+  await transact(restored, withGeneratedId(2));
+  expect(await transact(restored, withGeneratedId(2, true))).toMatchObject({ replayed: true });
+  expect(await restored.get('count')).toEqual(['2']);
+});
+
+test("a leader on the previous release doesn't take a second import for a retry", slow, async () => {
+  const program = await releasedProgram(releaseCommits[previousRelease]);
+  const { cluster, put, remove, get, backUp, saved } = await start('linearizable', { program });
+  await put('k', 'v');
+  await backUp();
+  cluster.program = thisRelease;
+  // The leader is n1.
+  await cluster.restart('n3');
+  await cluster.advance(5_000);
+  async function* messages() {
+    yield { records: saved() };
+  }
+  for (let round = 0; round < 2; round++) {
+    await remove('k');
+    await collect(cluster.node('n3').exports.import(messages()));
+    expect(await get('k')).toEqual(['v']);
+  }
 });
