@@ -105,21 +105,21 @@ test('a write of a crowded key stays on its node while the disk hangs', async ()
 });
 
 /**
- * With the default grace period, no clock is compacted during the test. Ten minutes between crashes would take 69 days, so the second
- * case shrinks both that interval and the grace period, and still has about 140 crashes in each period.
+ * With the default grace period, no clock is compacted during the test. Crashes that are minutes apart would take months, so the second
+ * case shrinks the grace period instead. It has about 220 crashes in each period, like one every seven minutes with the default.
  */
 test.for([
-  ['in quick succession', {}, 0],
-  ['that span many grace periods', { ...shortGrace, anti_entropy: { interval_ms: 400 } }, 40],
+  ['in quick succession', {}],
+  ['that span many grace periods', { ...shortGrace, anti_entropy: { interval_ms: 400 } }],
 ] as const)(
   'a key stays writable through 10,000 crashes %s',
   { tags: 'slow', timeout: 3_600_000 },
-  async ([, settings, pauseMs]) => {
+  async ([, settings]) => {
     const cluster = await SimulatedCluster.start({ buckets, settings });
     const keys = new BusyKeys(cluster);
     for (let turn = 0; turn < 10_000; turn++) {
       await keys.crash(cluster.ids[turn % 3] as string, turn);
-      await cluster.advance(turn % 50 === 0 ? 1_900 : pauseMs);
+      await cluster.advance(turn % 50 === 0 ? 1_900 : 0);
     }
     await keys.checkValues();
     expect(keys.entriesMax).toBeLessThan(50);
