@@ -11,7 +11,7 @@ const creditMs = 2_000;
 /** The fraction of the time that collection takes while clients are active. */
 const busyShare = 1 / 32;
 /** A slice that took very long was waiting for other nodes, and not using this one. */
-const pauseMsMax = 2_000;
+const pauseMsMax = 8_000;
 
 export class CollectionPace {
   #credit = 0;

@@ -91,6 +91,8 @@ const passPart = 1 / 32;
 const passMsMin = 250;
 const pollMs = 500;
 const passMsMax = 600_000;
+/** How long passes keep their order. */
+const orderMs = 3_600_000;
 /** The fractional parts of its multiples are spread evenly. */
 const goldenRatio = (1 + Math.sqrt(5)) / 2;
 
@@ -164,11 +166,13 @@ export class TombstoneCollection implements BackgroundService {
       else scan.schedule.changed(count, runningMs());
     }
     const due = [...this.#scans].filter(([, last]) => last === undefined || this.#isDue(last));
-    // Each pass starts somewhere else, so that no partition starves if restarts keep interrupting the passes.
-    const first = Math.floor(((Math.floor(runningMs() / this.#passMs) * goldenRatio) % 1) * due.length);
+    // Replicas collect in the same order, because anti-entropy pays for every tombstone that only some of them have. The order
+    // changes with the time, so that no partition starves if restarts keep interrupting the passes.
+    const turn = Math.floor(this.#deps.clusterTime.nowMicros() / 1_000 / orderMs);
+    const rankOf = (partition: PartitionId): number => ((partition + 1) * ((turn * goldenRatio) % 1)) % 1;
+    const partitions = due.map(([partition]) => partition).sort((a, b) => rankOf(a) - rankOf(b) || a - b);
     this.#due = [];
     this.#ending = [];
-    const partitions = [...due.slice(first), ...due.slice(0, first)].map(([partition]) => partition);
     for (let at = 0; at < partitions.length; at += partitionsAtOnce) {
       await this.#scanAll(partitions.slice(at, at + partitionsAtOnce));
       if (this.#tasks.signal.aborted) return;
