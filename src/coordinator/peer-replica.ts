@@ -111,6 +111,7 @@ export class PeerReplica implements ReplicaClient {
       origin: originOf[options.origin],
       sync: options.sync,
       receiverMark: options.receiverMark ?? 0,
+      followsQuorum: options.followsQuorum,
     };
     const responded = (outcome: CallOutcome) => {
       const reply = typedOutcome('merge', outcome);

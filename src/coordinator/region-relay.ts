@@ -10,6 +10,7 @@
 import type { NodeContext } from '../context/node-context.ts';
 import { MalformedError } from '../core/binary.ts';
 import { copyBytes } from '../core/byte-slab.ts';
+import { equalBytes } from '../core/bytes.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { isReliable, type PartitionStates } from '../core/partition-state.ts';
@@ -56,6 +57,8 @@ interface Delivery {
   /** Receives each replica's response. It is set only if a client is waiting. */
   readonly responded?: (replica: NodeId, response: MergeResponse) => void;
   readonly span?: Span | undefined;
+  /** The coordinator's record, if it has `followsQuorum`. That says nothing about a merge with another record. */
+  readonly ranked?: Uint8Array | undefined;
 }
 
 /** The minimum timeout for forwarding a record. It applies even if the coordinator's deadline is sooner. */
@@ -131,7 +134,7 @@ export class RegionRelay {
     const { mapVersion } = context;
     const neighbors = this.#neighborsOf(call.key, mapVersion);
     if (neighbors === undefined) throw new MalformedError('this node cannot relay writes to the key');
-    const options = { sync: call.sync, restoreCorrupt: false, mapVersion };
+    const options = { sync: call.sync, restoreCorrupt: false, mapVersion, followsQuorum: call.followsQuorum };
     const queued = this.#deps.records.queueMerge(neighbors.recordKey, call.record, options);
     return queued instanceof Promise
       ? queued.then((later) => this.#merged(call, context, neighbors, later))
@@ -139,7 +142,7 @@ export class RegionRelay {
   }
 
   #merged(
-    { sync, wanted }: CallOf<'relay'>,
+    { sync, wanted, record, followsQuorum }: CallOf<'relay'>,
     { deadlineMs, span }: CallContext,
     neighbors: Neighbors,
     { outcome, stored }: QueuedMerge,
@@ -150,8 +153,9 @@ export class RegionRelay {
     const timeoutMs = Math.max(deliveryMsMin, deadlineMs - clock.monotonicMs());
     const { state } = stateFields[storeState.ofKey(neighbors.recordKey)];
     const own = { node: layout.self.id, synced: sync, outranked: outcome.isOutranked, state };
+    const ranked = followsQuorum === true ? record : undefined;
     if (wanted === 0) {
-      this.#deliver(neighbors, { sync, timeoutMs, span });
+      this.#deliver(neighbors, { sync, timeoutMs, span, ranked });
       return stored === undefined ? relayed([own]) : { reply: relayed([own]), after: stored };
     }
     if (span !== undefined) traceDiskWrite(span, stored, sync);
@@ -176,21 +180,23 @@ export class RegionRelay {
               }
             : undefined,
         );
-      silent += this.#deliver(neighbors, { sync, timeoutMs, span, responded });
+      silent += this.#deliver(neighbors, { sync, timeoutMs, span, ranked, responded });
       if (stored === undefined) counted(own);
       else stored.then(() => counted(own), reject);
     });
   }
 
   /** Sends the merged record to the neighbors, and returns the number of replicas that it called. */
-  #deliver(neighbors: Neighbors, { sync, timeoutMs, span, responded }: Delivery): number {
+  #deliver(neighbors: Neighbors, { sync, timeoutMs, span, ranked, responded }: Delivery): number {
     const { records, peers, hints, repairLater } = this.#deps;
     const { recordKey, bucket, replicas, learners, mapVersion } = neighbors;
     const merged = records.newest(recordKey);
     if (merged === undefined) return 0;
+    const followsQuorum = ranked && equalBytes(ranked, merged) ? true : undefined;
     const send = (node: NodeId, synced: boolean, done: (response: MergeResponse) => void): void => {
       const replica = peerReplicaOn(peers, node, responded !== undefined, span);
-      replica.merge(recordKey, merged, { origin: 'write', sync: synced }, timeoutMs, done, mapVersion);
+      const options = { origin: 'write', sync: synced, followsQuorum } as const;
+      replica.merge(recordKey, merged, options, timeoutMs, done, mapVersion);
     };
     for (const node of replicas) {
       send(node, sync, (response) => {

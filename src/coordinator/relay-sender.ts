@@ -34,6 +34,8 @@ export interface OutgoingWrite {
   readonly core: Pick<WriteCore, 'step' | 'stateOf'>;
   readonly recordKey: Uint8Array;
   readonly bytes: Uint8Array;
+  /** See `RecordChange.followsQuorum`. */
+  readonly followsQuorum?: true | undefined;
   readonly sync: boolean;
   readonly timeoutMs: number;
   /** The client's deadline, in monotonic milliseconds. */
@@ -98,7 +100,7 @@ export class RelaySender {
       done(response);
     };
     const timeoutMs = wanted === 0 ? backgroundTimeoutMs : write.timeoutMs;
-    const call = { key: recordKey, record: bytes, sync, wanted };
+    const call = { key: recordKey, record: bytes, sync, wanted, followsQuorum: write.followsQuorum };
     peerReplicaOn(peers, relay, wanted > 0, span).relay(call, timeoutMs, responded, placed.mapVersion);
   }
 
@@ -231,7 +233,7 @@ export class RelayedWrite {
       peerReplicaOn(this.#deps.peers, node, this.#hedge !== undefined, span).merge(
         recordKey,
         bytes,
-        { origin: 'write', sync },
+        { origin: 'write', sync, followsQuorum: this.#write.followsQuorum },
         timeoutMs,
         (response) => this.#write.responded(node, response),
         placed.mapVersion,

@@ -39,6 +39,8 @@ export interface MergeOptions {
   readonly sync: boolean;
   /** For a hint, the latest watermark that the sender had seen from the target replica when the hint was created. */
   readonly receiverMark?: number;
+  /** See `RecordChange.followsQuorum`. */
+  readonly followsQuorum?: true | undefined;
 }
 
 export interface FailedCall {

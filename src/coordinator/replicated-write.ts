@@ -26,7 +26,7 @@ import type { WriteOperation, WriteResult } from './operation.ts';
 import { readBeforeWrite } from './read-before-write.ts';
 import type { RepairOutcome } from './read-repair.ts';
 import { checkSiblings, hintable, type MergeResponse } from './replica-client.ts';
-import { RankWait, winsByTimestamp } from './restamp.ts';
+import { hasRanked, RankWait, winsByTimestamp } from './restamp.ts';
 import { storeAgain } from './store-again.ts';
 import { WriteHints } from './write-hints.ts';
 import type { WriteParts } from './write-parts.ts';
@@ -157,7 +157,8 @@ export class ReplicatedWrite {
     if (outcome.kind === 'written') {
       const { dot, context, bytes, replayed, record } = outcome;
       const versionsHeld = siblingsIncluding(record, dot, this.#deps.clusterTime.nowMicros());
-      this.#made = { dot, context, bytes, replayed, versionsHeld, state: record.state };
+      const followsQuorum = read && versionsHeld > 0 ? hasRanked(this.#operation, read, replayed) : undefined;
+      this.#made = { dot, context, bytes, replayed, versionsHeld, followsQuorum, state: record.state };
       this.#mayBeOutranked = !read && !replayed && options.needsMajority && winsByTimestamp(intent, bucket);
       checkSiblings(this.#deps, bucket, recordKey, record);
       this.#isHeld = outcome.isHeld === true;
@@ -249,7 +250,7 @@ export class ReplicatedWrite {
   }
 
   /** Sends the version to the other replicas even if the caller has timed out, because every replica must get it. */
-  #send({ bytes }: MadeVersion): WriteCore {
+  #send({ bytes, followsQuorum }: MadeVersion): WriteCore {
     const { self, clientOf, lists, relays } = this.#deps;
     const { recordKey, durability, deadlineMs, span } = this.#operation;
     const { placed, groups, fallbacks } = this.#plan;
@@ -268,6 +269,7 @@ export class ReplicatedWrite {
         core,
         recordKey,
         bytes,
+        followsQuorum,
         sync,
         timeoutMs,
         deadlineMs,
@@ -276,7 +278,7 @@ export class ReplicatedWrite {
         missed: (replica) => this.#hints.missed(replica),
       });
     this.#sent = { core, timeoutMs, remote };
-    const merge = { origin: 'write', sync } as const;
+    const merge = { origin: 'write', sync, followsQuorum } as const;
     for (const node of replicas) {
       if (node === self) continue;
       if (remote?.covers(node) === true) continue;

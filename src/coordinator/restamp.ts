@@ -6,6 +6,7 @@
 import type { ClientIntent } from '../core/causality/write-intent.ts';
 import { OperationError, type StartGate, unmetLevel } from '../core/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
+import type { PeerRecords } from '../replica/core/write-outcome.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
 import type { CoordinatorParts } from './replica-client.ts';
 import type { OutrankedWrite, WriteEnd, WritePlan } from './write-plan.ts';
@@ -29,6 +30,19 @@ export class RankWait {
 /** Returns true if the write must replace every write that finished before it began, and relies on its timestamp to do so. */
 export function winsByTimestamp(intent: ClientIntent, { conflictPolicy }: Bucket): boolean {
   return conflictPolicy === 'last-write-wins' && intent.kind === 'write' && intent.keepsLater !== true;
+}
+
+/**
+ * Returns true if the write's version is later than those of a quorum, so that a retry must not stamp it again. The other replicas
+ * note that. A replayed version is known to be the latest only if the read has found nothing new.
+ */
+export function hasRanked(
+  { intent, bucket }: WriteOperation,
+  { peers, found }: PeerRecords,
+  replayed: boolean,
+): true | undefined {
+  const isLatest = peers === 'quorum' && (!replayed || found === undefined);
+  return isLatest && intent.requestId !== undefined && winsByTimestamp(intent, bucket) ? true : undefined;
 }
 
 /** `write` runs an operation on this node, and returns `misplaced` only if it can't. Rejects with OperationError. */

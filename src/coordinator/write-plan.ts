@@ -78,6 +78,8 @@ export interface LeftHints {
 export interface MadeVersion extends Pick<WrittenVersion, 'dot' | 'context' | 'bytes' | 'replayed'> {
   /** See `siblingsIncluding`. */
   readonly versionsHeld: number;
+  /** See `RecordChange.followsQuorum`. */
+  readonly followsQuorum: true | undefined;
   /** The CRDT state, for the response to an update. */
   readonly state: TypedState | undefined;
 }

@@ -199,7 +199,7 @@ export function replicaCalls(records: PlacedRecords): Pick<PeerCallHandlers, 're
         const message = 'the hint may be older than deletions that this replica has garbage-collected';
         return replicaError(ReplicaError_Kind.KIND_OUTDATED, message);
       }
-      const { sync, origin, ageMs } = call;
+      const { sync, origin, ageMs, followsQuorum } = call;
       const unread = origin === Origin.ORIGIN_HINT || origin === Origin.ORIGIN_ANTI_ENTROPY;
       const options = {
         sync,
@@ -207,6 +207,7 @@ export function replicaCalls(records: PlacedRecords): Pick<PeerCallHandlers, 're
         mapVersion,
         unread,
         ageMs,
+        followsQuorum,
         isWrite: origin === Origin.ORIGIN_WRITE,
       };
       const queued = records.queueMerge(call.key, call.record, options);

@@ -285,13 +285,14 @@ export class Replica {
     current: CurrentRecord | NewestRecord,
     record: VersionedRecord,
     bytes: Uint8Array,
-    options: Parameters<PendingRecords['write']>[3],
+    options: Parameters<PendingRecords['write']>[3] & Pick<MergeOptions, 'followsQuorum'>,
     received?: VersionedRecord,
   ): Promise<void> {
     assertRecordLaws(record, 'record' in current ? current.record.clock : emptyClock);
     const { requests } = this.#deps;
     const before = 'record' in current ? current.record : undefined;
-    const entries = requests.entriesFor(key.recordKey, { before, received, after: record });
+    const { followsQuorum } = options;
+    const entries = requests.entriesFor(key.recordKey, { before, received, followsQuorum, after: record });
     const stored = this.#pending.write(key, current, bytes, options);
     requests.add(key.recordKey, entries);
     return stored;

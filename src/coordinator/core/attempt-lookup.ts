@@ -1,6 +1,7 @@
 /** What the replicas' responses to a request ID lookup show about a retry's earlier attempts. */
 
 import { sameDot } from '../../core/causality/clocks.ts';
+import { fairLoss } from '../../core/causality/request-history.ts';
 import type { FoundAttempt } from '../../core/causality/request-memory.ts';
 import { countIn, quorumOf, type ResponseGroup } from '../../core/consistency-level.ts';
 import type { NodeId } from '../../core/identity.ts';
@@ -40,7 +41,8 @@ export function isForgotten(groups: readonly ResponseGroup[], responses: LookupR
 /**
  * Under last-write-wins, decides what a retry must do if a version with the timestamp `latestAt` has replaced its first attempt.
  *
- * - `replaced`: a majority had the attempt before that version, so the version's write can't have finished before this one began.
+ * - `replaced`: the attempt had read a quorum, or a majority had it before that version. Either way, the version's write can't have
+ *   finished before this one began.
  * - `outranked`: no majority had the attempt first, so no reader has seen it. It must get a later timestamp.
  * - `unknown`: the result depends on a replica that didn't respond.
  */
@@ -50,6 +52,7 @@ export function rankOfAttempt(
   latestAt: number,
 ): 'replaced' | 'outranked' | 'unknown' {
   const found = [...responses.values()].filter((response) => response.kind === 'found');
+  if (found.some(({ outrankedAt }) => outrankedAt === fairLoss)) return 'replaced';
   // A second version was created after a quorum read, so it follows every write that had finished.
   if (found.some(({ dot }) => !sameDot(dot, (found[0] as FoundAttempt).dot))) return 'replaced';
   const hadItFirst = (node: NodeId): boolean => {

@@ -22,9 +22,15 @@ export interface RememberedAttempt {
   readonly fingerprint: number;
   /** The context that a retry returns includes this timestamp, so that the client's next write is ordered after the attempt. */
   readonly writtenAt: number;
-  /** The timestamp of a later version that the replica already had when the attempt arrived. */
+  /** The timestamp of a later version that the replica already had when the attempt arrived, or `fairLoss`. */
   readonly outrankedAt?: number | undefined;
 }
+
+/**
+ * The `outrankedAt` of an attempt whose write had read a quorum. The later version's write can't have finished before that one began, so
+ * the attempt may have been acknowledged, and must never be stamped again.
+ */
+export const fairLoss = 1;
 
 /** The storage of a history. See storage/stores/attempt-store.ts. */
 export interface AttemptLog {
@@ -41,6 +47,8 @@ export interface RecordChange {
   readonly before: VersionedRecord | undefined;
   /** The record that was merged in, if any. */
   readonly received?: VersionedRecord | undefined;
+  /** True if the version in `received` is the latest of a quorum that its write has read. */
+  readonly followsQuorum?: boolean | undefined;
   readonly after: VersionedRecord;
 }
 
@@ -136,7 +144,7 @@ export class RequestHistory {
   /** Returns the entries that must be stored together with the changed record. */
   entriesFor(
     recordKey: Uint8Array,
-    { before = noRecord, received, after }: RecordChange,
+    { before = noRecord, received, followsQuorum, after }: RecordChange,
   ): readonly NewEntry[] {
     const entries: NewEntry[] = [];
     if (before !== after) this.#addLeaving(entries, before, after);
@@ -146,7 +154,8 @@ export class RequestHistory {
     for (const entry of dropped) {
       const known = this.attemptsAt(recordKey, entry.requestId);
       const isSame = ({ dot }: RememberedAttempt): boolean => sameDot(dot, entry.dot);
-      if (known.length < attemptsMax && !known.some(isSame) && !entries.some(isSame)) entries.push(entry);
+      if (known.length < attemptsMax && !known.some(isSame) && !entries.some(isSame))
+        entries.push(followsQuorum && entry.outrankedAt ? { ...entry, outrankedAt: fairLoss } : entry);
     }
     if (received.versions.length > 0 && hasUnlistedWrites(before, received) && this.#isRecent(received)) {
       const writtenAt = this.#nowMicros();

@@ -96,6 +96,8 @@ export interface MergeOptions {
   readonly unread?: boolean;
   /** True if the record comes straight from the coordinator of a write. */
   readonly isWrite?: boolean;
+  /** See `RecordChange.followsQuorum`. */
+  readonly followsQuorum?: boolean | undefined;
   /** True if this replica is known to have no record for the key. */
   readonly isNew?: boolean;
   /** See `LinearizableRecords.ageOfValue`. */

@@ -122,9 +122,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [
       {
         file: relay,
-        was: 'const options = { sync: call.sync, restoreCorrupt: false, mapVersion };',
-        becomes:
-          'const options = { sync: call.sync, restoreCorrupt: false, mapVersion }; neighbors.received = copyBytes(call.record);',
+        was: 'const options = { sync: call.sync,',
+        becomes: 'neighbors.received = copyBytes(call.record); const options = { sync: call.sync,',
       },
       {
         file: relay,

@@ -75,6 +75,12 @@ const bugs: readonly Omit<BrokenVersion, 'repeats'>[] = [
     patches: [{ file: read, was: "return rank === 'outranked';", becomes: 'return true;' }],
   },
   {
+    name: 'acknowledged-loser-is-restamped',
+    bug: 'A put that was acknowledged, but lost to an overlapping put, is applied again when it is resent.',
+    caughtBy: 'test/simulation/scenarios/last-write-wins.test.ts',
+    patches: [{ file: 'src/coordinator/restamp.ts', was: "peers === 'quorum'", becomes: 'false' }],
+  },
+  {
     name: 'restore-leaves-no-gap',
     bug: 'A restored linearizable key seems to have a complete request history, so a retry is applied again.',
     profile: 'restores',

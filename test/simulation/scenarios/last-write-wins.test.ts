@@ -245,6 +245,29 @@ test('a put that a majority has accepted does not come back after an overlapping
   expect(await cluster.get('n3', key)).toEqual(['later']);
 });
 
+test.for([
+  ['one region', undefined, ['n1', 'n2', 'n3']],
+  ['three regions', { eu: 1, us: 1, ap: 1 }, ['eu1', 'us1', 'ap1']],
+] as const)('in %s, a resent put that lost a race changes nothing', async ([, regions, ids]) => {
+  const cluster = await start(regions);
+  const unmarked = { options: { ...at('quorum').options, requestId: Buffer.alloc(16, 1) } };
+  // The put reads a quorum first, and both other replicas get the overlapping put before it.
+  const copies = cluster.hold(
+    ({ from, call }) => from === ids[0] && (isWrite(call) || call.$case === 'relay'),
+  );
+  const loser = cluster.put(ids[0], key, 'loser', unmarked);
+  await cluster.advance(60);
+  await cluster.put(ids[1], key, 'winner', at('quorum'));
+  await cluster.advance(30);
+  copies.release();
+  await loser;
+  for (const via of ids) {
+    expect(await cluster.get(via, key, at('quorum'))).toEqual(['winner']);
+    expect((await cluster.put(via, key, 'loser', unmarked)).report?.replayed).toBe(true);
+  }
+  expect(await cluster.get(ids[2], key, at('quorum'))).toEqual(['winner']);
+});
+
 test('a slow put does not come back after a client has read and deleted it', async () => {
   const cluster = await start();
   const slow = cluster.hold(({ from, call }) => from === 'n1' && isWrite(call));
