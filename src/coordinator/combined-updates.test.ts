@@ -1,10 +1,11 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
-import { CoordinatedCluster, queued } from '../../test/support/clusters/coordinated-cluster.ts';
-import type { VersionedRecord } from '../core/causality/record.ts';
+import { CoordinatedCluster, queued, recordOf } from '../../test/support/clusters/coordinated-cluster.ts';
+import { contextOf, type VersionedRecord } from '../core/causality/record.ts';
 import { encodeRecord } from '../core/causality/record-codec.ts';
 import { decide } from '../core/causality/write-decision.ts';
 import type { UpdateIntent } from '../core/causality/write-intent.ts';
+import type { ConsistencyLevel, Strength } from '../core/consistency-level.ts';
 import { type Change, valuesOf } from '../core/crdt/fields.ts';
 import { replicaId } from '../core/identity.ts';
 import { EngineError } from '../storage/engine.ts';
@@ -17,8 +18,8 @@ class SlowCounter extends CoordinatedCluster {
   readonly disk: PromiseWithResolvers<void>[] = [];
   #time = 0;
 
-  constructor() {
-    super('abc');
+  constructor(replicas = 'abc') {
+    super(replicas);
     this.coordinate = (key, intent) => {
       const decision = decide(this.record, intent, {
         bucket: key.bucket,
@@ -124,6 +125,28 @@ test('queued updates are not starved by a stream of other writes', async () => {
   await cluster.written(3);
   cluster.disk[2]?.resolve();
   expect(countOf(await cluster.end(waits))).toBe(2n);
+});
+
+const inEu = (level: ConsistencyLevel): Strength => ({ kind: 'level', level, region: 'eu' });
+
+test.each<[string, Strength, Partial<UpdateIntent>]>([
+  ['at QUORUM', inEu('quorum'), {}],
+  ['from a region without copies', { ...inEu('local-quorum'), region: 'ap' }, {}],
+  ['whose context is missing', inEu('local-quorum'), { context: contextOf(recordOf(5)) }],
+])('local updates do not queue behind an update %s that waits for another region', async (...row) => {
+  const [, strength, intent] = row;
+  const cluster = new SlowCounter('abxy');
+  cluster.layout.region = 'eu';
+  cluster.layout.regionOf = (node) => (node < 'x' ? 'eu' : 'us');
+  for (const name of 'xy') cluster.of(name).reading = 'silent';
+  cluster.add(100n, { strength }, intent);
+  const local = [1, 2, 3].map(() => cluster.add(1n, { strength: inEu('local-quorum') }));
+  await cluster.written(1);
+  cluster.disk[0]?.resolve();
+  // They still share a write with each other.
+  await cluster.written(2);
+  cluster.disk[1]?.resolve();
+  expect((await Promise.all(local)).map(countOf)).toEqual([1n, 2n, 3n]);
 });
 
 test('an invalid update fails without affecting its batch', async () => {

@@ -11,7 +11,7 @@ import {
   type RewindIntent,
   type UpdateIntent,
 } from '../core/causality/write-intent.ts';
-import { areSameStrengths } from '../core/consistency-level.ts';
+import { areSameStrengths, staysLocal } from '../core/consistency-level.ts';
 import { updatesMax } from '../core/crdt/typed-state.ts';
 import { OperationError } from '../core/failure.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
@@ -98,7 +98,7 @@ export class CombinedUpdates {
   /** Must be called on a replica of the key. Rejects with OperationError. */
   write(given: UpdateOperation, plan: WritePlan): Promise<WriteEnd> {
     const operation = { ...given, pauses: this.#parts.clusterTime.pauses };
-    const name = nameOf(operation.recordKey);
+    const name = queueOf(operation);
     let key = this.#keys.get(name);
     if (key === undefined) {
       key = { name, running: 0, waiting: [] };
@@ -272,7 +272,7 @@ export class CombinedUpdates {
   #onDeadline(update: WaitingUpdate): void {
     const { made, operation, response } = update;
     if (made === undefined) {
-      const key = this.#keys.get(nameOf(operation.recordKey));
+      const key = this.#keys.get(queueOf(operation));
       if (key !== undefined) key.waiting = key.waiting.filter((other) => other !== update);
     }
     const outcome = made === undefined ? 'not-applied' : 'unknown';
@@ -284,6 +284,17 @@ export class CombinedUpdates {
     this.#deadlines.delete(update);
     return update.response;
   }
+}
+
+/**
+ * Names an update's queue. A region's local updates have their own, because any other update may wait for
+ * another region. So may a retry, and an update with a context.
+ */
+function queueOf({ recordKey, strength, intent }: UpdateOperation): string {
+  const name = nameOf(recordKey);
+  const isLocal = staysLocal(strength) && !intent.isRetry && canJoin(intent);
+  // A key's name has one character per byte, so it never contains the separator.
+  return isLocal ? `${name}\u0100${strength.region}` : name;
 }
 
 /** Returns whether the two updates can be combined into one write. */
