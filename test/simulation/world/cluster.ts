@@ -576,14 +576,16 @@ export class Cluster {
   }
 
   #mortalRecords(bucket: string, key: string): readonly MortalRecord[] | undefined {
-    if (this.#graceMs === undefined) return undefined;
+    // No run lasts for the default grace period, so only a step of the clocks can age a record that much.
+    const agingMs = this.#graceMs === undefined ? this.faults.firstClockStepMs : 0;
+    if (agingMs === undefined) return undefined;
     return this.observer
       .mortal(bucket, key)
       .filter(({ expiresAtMicros, firstStoredMs }) => expiresAtMicros <= this.#wallMicrosMax(firstStoredMs))
       .map(({ dots, clock, deadSinceMicros: since, firstStoredMs }) => ({
         dots,
         clock,
-        agedMs: Math.max(this.#mayGoMs(since), firstStoredMs),
+        agedMs: Math.max(this.#mayGoMs(since), firstStoredMs, agingMs),
         // Whatever the wall clocks say, a replica must first hold the record for the grace period.
         mayGoMs: Math.max(this.#mayGoMs(since), heldLongEnoughMs(firstStoredMs, this.#graceMs ?? dayMs)),
       }));

@@ -33,6 +33,8 @@ export class FaultInjector {
   readonly memoryLosses: MemoryLoss[] = [];
   /** The faults with an intensity, such as freezes and low disks, in the order in which they began. */
   readonly periods: FaultPeriod[] = [];
+  /** When the first `clock-step` fault began. */
+  firstClockStepMs: number | undefined;
   /** The faults that have begun, in order. */
   readonly begun: { readonly fault: FaultPlan; readonly atMs: number }[] = [];
   injected = 0;
@@ -280,6 +282,7 @@ export class FaultInjector {
         const jump = (byMs: number): void => {
           for (const node of fault.nodes) this.#process(node).clock.jump(byMs * 1000);
         };
+        this.firstClockStepMs ??= this.#world.scheduler.nowMicros / 1000;
         jump(fault.byMs);
         this.#lasts(fault.id, fault.forMs, () => jump(-fault.byMs));
         break;
