@@ -121,7 +121,7 @@ function requireEmpty(into: string, path: string): void {
     throw new ConfigError([`--salvage-into must name a directory outside ${path}`]);
   if (pathExists(into) && (!statSync(into).isDirectory() || contentsOf(into).length > 0))
     throw new ConfigError([
-      `${into} is not an empty directory. If an interrupted salvage left it, remove it first`,
+      `${into} is not an empty directory. Choose a new one. Remove this one only if an interrupted salvage left it`,
     ]);
 }
 
