@@ -9,7 +9,8 @@ import { EngineError, type EngineErrorCode } from '../engine.ts';
 
 export const corruptionAdvice: string =
   "Don't delete the directory. If other nodes have replicas of all its data, move the whole data directory away, and start the node " +
-  'with an empty one to rebuild it from them. Otherwise, add --salvage-into NEW_DIRECTORY to the command to copy what can be saved';
+  'with an empty data directory to rebuild it from them. Otherwise, add --salvage-into NEW_DIRECTORY to the command to copy ' +
+  'what can be saved';
 
 /** Wraps a library error in an EngineError that includes the operation, the path and advice for the operator. */
 export function engineError(

@@ -74,16 +74,20 @@ test('collection keeps up with steady deletes even if background work has no bud
 });
 
 test('collection takes a small share of the time while clients are active', async () => {
-  const cluster = await clusterWith('linearizable');
   const keys = names(2_400);
-  await createTombstones(cluster, keys);
-  // The credit for the deletes expires while they wait out the grace period.
-  await cluster.advance(12_000);
-  await cluster.until(() => collectedBy(cluster) > 0);
-  const startMs = cluster.nowMs;
-  while (collectedBy(cluster) < keys.length) await cluster.put('n1', 'busy', 'v');
-  // An idle cluster needs a fraction of this time.
-  expect(cluster.nowMs - startMs).toBeGreaterThan(800);
+  async function backlogMs(meanwhile: (cluster: SimulatedCluster) => Promise<unknown>): Promise<number> {
+    const cluster = await clusterWith('linearizable');
+    await createTombstones(cluster, keys);
+    // The credit for the deletes expires while they wait out the grace period.
+    await cluster.advance(12_000);
+    while (collectedBy(cluster) === 0) await meanwhile(cluster);
+    const startMs = cluster.nowMs;
+    while (collectedBy(cluster) < keys.length) await meanwhile(cluster);
+    return cluster.nowMs - startMs;
+  }
+  const idleMs = await backlogMs((cluster) => cluster.advance(5));
+  const busyMs = await backlogMs((cluster) => cluster.put('n1', 'busy', 'v'));
+  expect(busyMs).toBeGreaterThan(8 * idleMs);
 });
 
 test('a new bucket before each restart does not hold up collection', async () => {
