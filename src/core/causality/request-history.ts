@@ -240,12 +240,18 @@ export function hasUnlistedWrites(known: VersionedRecord | undefined, record: Ve
   let unlisted = 0;
   for (const entry of record.clock)
     if (!isClosed(entry)) unlisted += Math.max(0, entry.counter - counterOf(clock, entry));
-  for (const { dot, touch } of record.versions) {
-    if (!covers(clock, dot)) unlisted--;
-    if (touch !== undefined && !covers(clock, touch.dot)) unlisted--;
+  for (const version of record.versions) {
+    if (!covers(clock, version.dot)) unlisted--;
+    if (version.touch === undefined || covers(clock, version.touch.dot)) continue;
+    // Several versions can share a touch, which is still one write.
+    if (firstWithTouch(record, version.touch.dot) === version) unlisted--;
   }
   for (const update of record.state?.updates ?? none) if (!covers(clock, update)) unlisted--;
   return unlisted > 0;
+}
+
+function firstWithTouch({ versions }: VersionedRecord, dot: Dot): Version | undefined {
+  return versions.find(({ touch }) => touch !== undefined && sameDot(touch.dot, dot));
 }
 
 /** Both lists are sorted by time. */

@@ -255,6 +255,18 @@ describe('duplicates', () => {
     expect(a.requests.memory.lacksWrites(recordKey)).toBe(true);
   });
 
+  test.for([
+    ['b1', true],
+    ['b2', false],
+  ] as const)('notes a skipped write behind duplicates that share a touch: after %s', ([last, isSkipped]) => {
+    const a = new Replica('a');
+    a.receive(record('b1', version('b1', '', 1)));
+    if (last === 'b2') a.receive(record('b2', version('b2', 'b1', 2)));
+    const touch = { dot: dot('b4'), writtenAt: 2, requestId: requestOf(4) };
+    a.receive(record('b4 c1', { ...version('b3', 'b2', 3), touch }, { ...version('c1', 'b2', 3), touch }));
+    expect(a.requests.memory.lacksWrites(recordKey)).toBe(isSkipped);
+  });
+
   test('keeps an attempt whose duplicate is in a compacted record', () => {
     const closed = { replica: replicaId(3), epoch: 2, counter: allWrites };
     const duplicate = { ...version('a1', '', 1), clock: [] };
