@@ -58,7 +58,7 @@ export interface ClusterStatus {
   readonly map: ClusterMap;
   /** All members, including joining and leaving ones, sorted by ID. */
   readonly members: readonly MemberStatus[];
-  /** The nodes that are waiting to be added. */
+  /** The nodes that are waiting to be added. A machine appears once all its shards are waiting. */
   readonly waiting: readonly MapMember[];
   /** The reasons that the change can't advance yet. Empty if there is no change or its next phase is ready to start. */
   readonly waitsFor: readonly string[];

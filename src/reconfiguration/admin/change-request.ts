@@ -13,6 +13,15 @@ interface RequestDependencies extends RecoveryDependencies {
   readonly waitingNodes: { readonly list: readonly MapMember[] };
 }
 
+/** Leaves out the machines whose shards haven't all arrived, because no plan can add them yet. */
+export function readyToAdd(waiting: readonly MapMember[]): readonly MapMember[] {
+  return byMachine(waiting).filter(isWhole).flat();
+}
+
+function isWhole(shards: readonly [MapMember, ...MapMember[]]): boolean {
+  return shards.length >= (shards[0].shards ?? 1);
+}
+
 /** Fills in the addresses, zones and weights that the new nodes reported. */
 export function requestOf(
   deps: RequestDependencies,
@@ -22,7 +31,7 @@ export function requestOf(
   const named = [...add, ...replace.map(([, by]) => by)];
   for (const shards of byMachine(deps.waitingNodes.list)) {
     const machine = memberOf(machineEntryOf(shards[0]));
-    if (named.includes(machine.id) && shards.length < (machine.shards ?? 1)) {
+    if (named.includes(machine.id) && !isWhole(shards)) {
       const reason = `only ${shards.length} of the ${machine.shards} shards of ${machine.id} are waiting to be added; try again in a few seconds, or read its log`;
       return rejected('state', reason);
     }

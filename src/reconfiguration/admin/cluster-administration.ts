@@ -60,7 +60,7 @@ import type {
   RecoveredCluster,
   RecoveryRequest,
 } from './administration.ts';
-import { aliveProblem, requestOf } from './change-request.ts';
+import { aliveProblem, readyToAdd, requestOf } from './change-request.ts';
 import {
   givenUpProblem,
   lastStoresOf,
@@ -228,7 +228,7 @@ export class ClusterAdministration {
         isVoter: map.deciders.some(({ node }) => node === member.id),
         progress: progressOf(member.id),
       })),
-      waiting: waitingNodes.list,
+      waiting: readyToAdd(waitingNodes.list),
       waitsFor: step?.kind === 'wait' ? step.for : [],
       change: this.#observer.last,
     };
