@@ -164,6 +164,12 @@ export const settings = z.strictObject({
   initial_cluster_state: z.enum(['new', 'existing']).default('new'),
 
   /**
+   * Whether the node may serve other hosts without [TLS and authenticated callers](docs/operating/security.md). Anyone who can reach
+   * such a node can read and change all data. A node that listens only on a loopback address doesn't need this setting.
+   */
+  insecure: z.boolean().default(false),
+
+  /**
    * The buckets of a new cluster, at most 1,000.
    * @default only the bucket `default`
    * @remarks Each entry describes one bucket. The bucket `default` always exists, so list it only to change its settings. Buckets

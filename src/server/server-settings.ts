@@ -30,6 +30,7 @@ export interface ServerFlags {
   readonly member: readonly string[];
   readonly join?: readonly string[];
   readonly listen?: string;
+  readonly insecure?: boolean;
   readonly data?: string;
   readonly engine?: string;
   readonly logLevel?: string;
@@ -72,6 +73,7 @@ export function addServerOptions(command: Command): Command {
       ),
     )
     .option('--listen <address>', "address to bind to (default: this member's host)")
+    .option('--insecure', 'serve other hosts even without TLS and authenticated callers')
     .option('-d, --data <directory>', 'data directory of this node')
     .addOption(
       new Option('--engine <kind>', 'storage engine (lsm is RocksDB, and btree is LMDB)').choices([
@@ -97,6 +99,7 @@ export function serverArguments(flags: ServerFlags): string[] {
   return [
     ...optionWords(flags, 'config', ...settingFlags, 'nodesOnHost'),
     ...(flags.configFile === undefined ? [] : ['--config-on-stdin']),
+    ...(flags.insecure === true ? ['--insecure'] : []),
     ...flags.member.flatMap((member) => ['--member', member]),
     ...(flags.join ?? []).flatMap((seed) => ['--join', seed]),
     ...flags.set.flatMap((setting) => ['--set', setting]),
@@ -160,6 +163,7 @@ function configFlags(flags: ServerFlags): ConfigFlag[] {
     const value = flags[flag];
     if (value !== undefined) result.push({ path: settingOfFlag[flag], value, name: optionName(flag) });
   }
+  if (flags.insecure === true) result.push({ path: 'insecure', value: true, name: '--insecure' });
   if (flags.member.length > 0) {
     result.push({ path: 'members', value: flags.member.map(parseMemberFlag), name: '--member' });
   }
