@@ -50,6 +50,10 @@ export function clusterService(dependencies: ClusterDependencies): Service {
   return service(
     ClusterServiceDefinition,
     {
+      // A node that has no cluster yet serves this method from node/waiting-port.ts.
+      async initCluster() {
+        return { clusterId: layout.map.clusterId, founded: false };
+      },
       async planChange(request: PlanChangeRequest) {
         return { plan: planMessage(await accepted(administration.plan(changeSpecOf(request)))) };
       },
@@ -111,6 +115,7 @@ export function clusterService(dependencies: ClusterDependencies): Service {
       },
     },
     {
+      initCluster: onCluster('administer'),
       planChange: onCluster('administer'),
       applyChange: onCluster('administer'),
       abortChange: onCluster('administer'),

@@ -15,6 +15,7 @@ import { sleep } from '../env/async.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import { identifyMember } from '../peer-link/identify.ts';
 import { checkEntry } from '../previous-release/entry-check.ts';
+import type { Offer } from '../reconfiguration/core/founding-rules.ts';
 import { ClusterSearch } from '../reconfiguration/founding/cluster-search.ts';
 import { IdentityError } from '../storage/stores/identity-format.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
@@ -50,12 +51,14 @@ export async function enterCluster(
   // If this node is rejected, its directory must stay usable by the release that the cluster runs.
   await Promise.all([identity.noteWrittenFormat(firstFormat), identity.saveFormat(firstFormat)]);
   const { onWaiting } = wait;
-  const search = (): ClusterSearch =>
-    new ClusterSearch({ ...foundation, identity, network: peerNetworkOf(foundation, overrides), onWaiting });
+  const find = (): Promise<Offer> => {
+    const network = peerNetworkOf(foundation, overrides);
+    const search = new ClusterSearch({ ...foundation, identity, network, onWaiting });
+    wait.init = () => search.init();
+    return search.run(wait.signal);
+  };
   const { node, map, record } =
-    joined === undefined
-      ? await search().run(wait.signal)
-      : { node: 'a seed', map: joined, record: joinedRecord };
+    joined === undefined ? await find() : { node: 'a seed', map: joined, record: joinedRecord };
   if (!memberIdsOf(map).includes(config.node)) throw unlistedNode(map, config.node, node);
   const format = Math.max(baseFormat, record?.format ?? 0);
   if (format > newestFormat) {

@@ -21,6 +21,8 @@ export interface ClusterWait {
   /** Ends the wait with the signal's reason. */
   readonly signal: AbortSignal;
   readonly onWaiting: (reason: string) => void;
+  /** Set while the store searches for its cluster. See `ClusterSearch.init`. */
+  init?: () => Promise<boolean>;
 }
 
 export interface NodeOverrides {

@@ -24,7 +24,7 @@ import { createFoundation } from './foundation.ts';
 import { loadHttpApi, type NodeHttpApi } from './load-http-api.ts';
 import { MemberHealthSource } from './member-health.ts';
 import { doubtAlarms } from './node-alarms.ts';
-import type { NodeOverrides, OpenClientPort } from './node-overrides.ts';
+import type { ClusterWait, NodeOverrides, OpenClientPort } from './node-overrides.ts';
 import { readDisk, readGauges, snapshotOf, viewOfNode } from './node-view.ts';
 import { bucketQuorumReason, unreadyReason } from './readiness.ts';
 import { ServiceRunner, stopFoundation } from './service-runner.ts';
@@ -122,11 +122,14 @@ export class Node {
     const onWaiting = (reason: string): void => {
       startingReason = reason;
       if (overrides.openWaitingPort === undefined) return;
-      waitingPort ??= openWaitingPort(foundation, overrides.openWaitingPort, () => startingReason).catch(
-        (error: unknown) => void waiting.abort(error),
-      );
+      waitingPort ??= openWaitingPort(
+        foundation,
+        overrides.openWaitingPort,
+        clusterWait,
+        () => startingReason,
+      ).catch((error: unknown) => void waiting.abort(error));
     };
-    const clusterWait = { signal: waiting.signal, onWaiting };
+    const clusterWait: ClusterWait = { signal: waiting.signal, onWaiting };
     let parts: NodeParts;
     try {
       parts = await wireNode(config, { ...overrides, clusterWait }, foundation);
@@ -140,6 +143,7 @@ export class Node {
       throw error;
     }
     node = new Node(parts);
+    startingReason = 'the node has entered its cluster, and is waiting for a response from its peers';
     node.#api = api;
     try {
       try {

@@ -247,6 +247,7 @@ function partialOf(method: string, random: SeededRandom, contexts: readonly Uint
       return { changes: random.pick([[], [{}], several(random, () => accessChangeOf(random))]) };
     case 'GetAccess':
     case 'WhoAmI':
+    case 'InitCluster':
     case 'GetClusterStatus':
     case 'ExportConfiguration':
       return {};

@@ -72,6 +72,7 @@ const methods: Readonly<Record<string, readonly [takes: string, request?: object
   'OperationService/ListOperations': ['inspect'],
   'OperationService/CancelOperation': ['operate', { id: 'x' }],
   'OperationService/WatchOperation': ['inspect', { id: 'x' }],
+  'ClusterService/InitCluster': ['administer'],
   'ClusterService/PlanChange': ['administer'],
   'ClusterService/ApplyChange': ['administer', { planId: 'x' }],
   'ClusterService/AbortChange': ['administer'],

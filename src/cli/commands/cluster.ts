@@ -11,6 +11,7 @@ import { clusterCommand } from '../../toolkit/output/suggested-command.ts';
 import { lineColumns, printData } from '../../toolkit/output/terminal.ts';
 import { askClusterStatus } from '../../toolkit/output/watch-change.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
+import { addInitCommand } from './cluster-init.ts';
 import { addPlanCommand, listOption } from './cluster-plan.ts';
 
 interface WatchFlags extends ConnectionFlags {
@@ -26,11 +27,12 @@ interface RecoverFlags extends ConnectionFlags {
 export function addClusterCommand(program: Command, context: CommandContext): void {
   const cluster = program
     .command('cluster')
-    .description('add, remove and replace nodes and regions while the cluster runs')
+    .description('found a cluster, and add, remove and replace its nodes and regions')
     .addHelpText(
       'after',
       '\nTo add a node, start it with "kindred server --join". Then plan the change and apply the plan.',
     );
+  addInitCommand(cluster, context);
   addPlanCommand(cluster, context);
 
   addConnectionOptions(

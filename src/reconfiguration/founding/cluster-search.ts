@@ -12,7 +12,7 @@ import { type NodeId, nodeId } from '../../core/identity.ts';
 import { memberCountMax } from '../../core/layout/layout.ts';
 import { machineCount, shortNames } from '../../core/layout/machines.ts';
 import { regionsOf } from '../../core/layout/regions.ts';
-import { sleep } from '../../env/async.ts';
+import { sleep, within } from '../../env/async.ts';
 import type { Timer } from '../../env/env.ts';
 import type { FrameStream, Listener, Network, PeerChannel } from '../../env/network.ts';
 import {
@@ -54,6 +54,10 @@ const secondOpinionMs = 1_000;
 /** A round asks every member, so the pause between two rounds grows with the cluster. */
 const pauseMs = 200;
 const pauseMsPerMember = 30;
+/** How long `init` waits for its round. An unreachable member delays a round, and the operator should learn which one it is. */
+const initWaitMs = 2_000;
+/** A member of an existing cluster that has dialed this node does so again within this time, unless it has stopped. */
+const callerMs = 5 * graceMs;
 
 export class ClusterSearch {
   readonly #deps: SearchDependencies;
@@ -69,11 +73,15 @@ export class ClusterSearch {
   #pause = new AbortController();
   #voters: readonly NodeId[] = [];
   #quorumSinceMs: number | undefined;
+  /** An operator's request to found the cluster. It holds for the next round only. */
+  #request: PromiseWithResolvers<boolean> | undefined;
+  /** The last node that has a cluster of this name, and has taken this node for a member. */
+  #lastCaller: { readonly node: string; readonly atMs: number } | undefined;
 
   constructor(dependencies: SearchDependencies) {
     this.#deps = dependencies;
-    this.#election = new FoundingElection(dependencies, 'founding');
     this.#mayFound = dependencies.config.initialClusterState === 'new';
+    this.#election = new FoundingElection(dependencies, 'founding', !this.#mayFound);
     this.#startedMs = dependencies.env.clock.monotonicMs();
   }
 
@@ -98,39 +106,66 @@ export class ClusterSearch {
     }
   }
 
+  /** Asks all members again, and founds the cluster if every one is empty. Returns true if that has happened within a short time. */
+  async init(): Promise<boolean> {
+    if (this.#ended.signal.aborted) return false;
+    this.#request ??= Promise.withResolvers();
+    const { promise } = this.#request;
+    this.#pause.abort();
+    return (await within(this.#deps.env.timers, initWaitMs, promise)) && (await promise);
+  }
+
   async #search(): Promise<void> {
     const { env, layout } = this.#deps;
     while (!this.#ended.signal.aborted) {
       this.#pause = new AbortController();
-      const offer = await this.#round();
+      const request = this.#request;
+      this.#request = undefined;
+      const offer = await this.#round(request !== undefined);
+      request?.resolve(offer?.node === layout.self.id);
       if (offer !== undefined) return this.#result.resolve(offer);
       const delayMs = (pauseMs + pauseMsPerMember * layout.others.length) * (1 + env.random.fraction());
       await sleep(env.timers, delayMs, this.#pause.signal);
     }
   }
 
-  async #round(): Promise<Offer | undefined> {
+  async #round(isRequested: boolean): Promise<Offer | undefined> {
     const { config, env, layout } = this.#deps;
     const begunMs = env.clock.monotonicMs();
     const { offers, votes, problems, mayHaveData } = await this.#survey(layout.others);
     // The configured members come first, because a caller may be left over from a cluster that this one has replaced.
     if (offers.length === 0) offers.push(...(await this.#offersOfCallers()));
     if (this.#ended.signal.aborted) return undefined;
-    this.#voters = this.#mayFound ? [layout.self.id, ...votes.map((vote) => nodeId(vote.nodeId))] : [];
+    this.#voters = [layout.self.id, ...votes.map((vote) => nodeId(vote.nodeId))];
     // This setting is how a region without a quorum serves before the others have started.
     const region = config.antiEntropy.syncEmptyStore ? undefined : layout.self.region;
     const step = foundingStep(layout.members, mayHaveData ? [] : this.#voters, offers, region);
     if (step.kind === 'enter') return step.offer;
-    this.#quorumSinceMs = step.kind === 'found' ? (this.#quorumSinceMs ?? begunMs) : undefined;
-    if (this.#quorumSinceMs === undefined) {
-      this.#report(
-        step.kind === 'conflict' ? conflictText(step.nodes) : this.#absenceText(problems, mayHaveData),
-        problems,
-      );
-      return undefined;
+    if (step.kind === 'conflict') return this.#report(conflictText(step.nodes), problems);
+    if (!this.#mayFound) {
+      const obstacle = this.#initObstacle(problems);
+      if (isRequested && obstacle === undefined) return await this.#found(votes);
+      return this.#report(obstacle ?? awaitingInitText, problems);
     }
+    this.#quorumSinceMs = step.kind === 'found' ? (this.#quorumSinceMs ?? begunMs) : undefined;
+    if (this.#quorumSinceMs === undefined)
+      return this.#report(this.#absenceText(problems, mayHaveData), problems);
     const waitMs = this.#isFirstVoter ? (problems.size === 0 ? 0 : graceMs) : firstVoterMs;
     return env.clock.monotonicMs() < this.#quorumSinceMs + waitMs ? undefined : await this.#found(votes);
+  }
+
+  /**
+   * An operator may repeat `cluster init` at any time, so a quorum is not enough: any member that is silent may hold the cluster. So may
+   * a caller that the configuration doesn't list, even if this node can't enter its cluster.
+   */
+  #initObstacle(problems: Survey['problems']): string | undefined {
+    if (problems.size > 0) {
+      const absent = this.#namesOf(problems);
+      return `the node has no data, and is waiting for ${absent}. Start ${absent} with the same configuration, or start this node with --join if the members or their addresses have changed. For a new cluster, start every member, and run "kindred cluster init"`;
+    }
+    const caller = this.#lastCaller;
+    if (caller === undefined || this.#deps.env.clock.monotonicMs() > caller.atMs + callerMs) return undefined;
+    return `the node has no data, and ${caller.node} takes it for a member of an existing cluster. Start this node with --join and the address of a member. If ${caller.node} is left over from a lost cluster, stop it instead`;
   }
 
   get #isFirstVoter(): boolean {
@@ -224,8 +259,10 @@ export class ClusterSearch {
   }
 
   #calledBy(hello: Hello, channel: PeerChannel, stream: FrameStream): void {
-    const { layout, identity, log } = this.#deps;
+    const { env, layout, identity, log } = this.#deps;
     const { clusterId } = layout.map;
+    if (hello.clusterId === clusterId)
+      this.#lastCaller = { node: hello.nodeId, atMs: env.clock.monotonicMs() };
     const own = ownHello(layout, identity, { clusterId, generation: 0, reads: newestFormat }).hello();
     // The caller's UID and its later maps are for this store to adopt, so they are not a reason to reject it.
     const adopted = {
@@ -249,8 +286,8 @@ export class ClusterSearch {
     const { nodeId: caller, founding } = request;
     const { layout, identity } = this.#deps;
     if (isTooOld(request.softwareVersion)) return { refusal: tooOldText(request) };
-    if (!this.#mayFound)
-      return { refusal: 'it is empty, and its initial_cluster_state is existing', configuration: '' };
+    if (!this.#mayFound && founding?.needsInit !== true)
+      return { refusal: 'it is empty, and is waiting for "kindred cluster init"', configuration: '' };
     const vote = founding && (await this.#election.vote(founding));
     if (vote === undefined) return { configuration: layout.map.origin };
     const chosen = founding?.ballot === 0 ? decodeFoundingRecord(founding.record || undefined) : undefined;
@@ -268,11 +305,13 @@ export class ClusterSearch {
     return text;
   }
 
+  #namesOf(problems: Survey['problems']): string {
+    return shortNames(this.#deps.layout.members, [...problems.keys()].sort()).join(', ');
+  }
+
   #absenceText(problems: Survey['problems'], mayHaveData: boolean): string {
     const { members } = this.#deps.layout;
-    const absent = shortNames(members, [...problems.keys()].sort()).join(', ');
-    if (!this.#mayFound)
-      return `the node has no data, and is waiting for ${absent || 'a member of its cluster'}. Start a member that has data, or start this node with --join if the members or their addresses have changed. Only if no member has data, set initial_cluster_state to new`;
+    const absent = this.#namesOf(problems);
     const waiting = `the node has no data, and is waiting for ${absent} to found the cluster or to let it in`;
     const joining = 'If the members have changed, start this node with --join';
     if (mayHaveData) return `${waiting}. ${joining}`;
@@ -285,7 +324,7 @@ export class ClusterSearch {
     return `${waiting}. Start ${absent} with the same configuration. A new cluster needs a majority of its machines${half}. To found it with fewer, ${remedy}. ${joining}`;
   }
 
-  #report(reason: string, problems: Survey['problems']): void {
+  #report(reason: string, problems: Survey['problems']): undefined {
     const { env, log, onWaiting } = this.#deps;
     // Members that start together shouldn't complain about each other.
     if (env.clock.monotonicMs() < this.#startedMs + graceMs) return;
@@ -326,6 +365,9 @@ function respond(stream: FrameStream, response: Partial<WaitResponse>): void {
   stream.send(WaitResponse.encode(WaitResponse.create(response)).finish());
   stream.close();
 }
+
+const awaitingInitText =
+  'the node has no data, and is waiting for "kindred cluster init" to found a new cluster. If the cluster already exists, start this node with --join and the address of a member instead';
 
 function conflictText(nodes: readonly NodeId[]): string {
   return `the node has no data, and ${nodes.join(' and ')} belong to different clusters. Stop the one that this node should not join`;

@@ -51,13 +51,16 @@ const instances = { founding: 1, upgrade: 2 } as const;
 export class FoundingElection {
   readonly #deps: ElectionDependencies;
   readonly #isUpgrade: boolean;
+  /** See `FoundingCall.needs_init`. */
+  readonly #needsInit: boolean;
   #digest = { origin: '', text: '' };
   #state: AcceptorState;
   #stored: Promise<void> = Promise.resolve();
 
-  constructor(dependencies: ElectionDependencies, kind: keyof typeof instances) {
+  constructor(dependencies: ElectionDependencies, kind: keyof typeof instances, needsInit = false) {
     this.#deps = dependencies;
     this.#isUpgrade = kind === 'upgrade';
+    this.#needsInit = needsInit;
     const { foundingVotes } = dependencies.identity;
     this.#state = votesOn(instances[kind], (foundingVotes && decodeVotes(foundingVotes)) || []);
   }
@@ -155,6 +158,7 @@ export class FoundingElection {
       ...call,
       layoutDigest: this.layoutDigest,
       isUpgrade: this.#isUpgrade,
+      needsInit: this.#needsInit,
     });
     const caller = { ...self, nodeId: self.id, clusterId: map.clusterId, softwareVersion, diskFree: 0 };
     stream.send(WaitRequest.encode({ ...caller, founding }).finish());

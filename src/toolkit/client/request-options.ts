@@ -88,7 +88,7 @@ const VALUE_BYTES_MAX = 1024 * 1024;
 /** Ends a group of shared options, so that `--help` lists later options as the command's own. */
 const noGroup = '';
 
-export function addConnectionOptions(command: Command): Command {
+export function addConnectionOptions(command: Command, timeout = '5s'): Command {
   return command
     .optionsGroup('Connection options:')
     .addOption(
@@ -109,7 +109,7 @@ export function addConnectionOptions(command: Command): Command {
     .option(
       '--timeout <duration>',
       'request timeout, up to 1h; nodes cap it at their timeouts.request_ms_max',
-      '5s',
+      timeout,
     )
     .option('--json', 'print the result as JSON in a stable format')
     .optionsGroup(noGroup);

@@ -153,6 +153,21 @@ export function memberStateToJSON(object: MemberState): string {
   }
 }
 
+/** A request to found the cluster. */
+export interface InitClusterRequest {
+}
+
+/** The result of a request to found the cluster. */
+export interface InitClusterResponse {
+  /** The cluster's name. */
+  clusterId: string;
+  /**
+   * True if the node has just founded a new, empty cluster, and is about to serve it. False if the node already belongs
+   * to a cluster.
+   */
+  founded: boolean;
+}
+
 /**
  * A request to plan a membership change. At least one of `add`, `remove`, `replace`, `weights`, `zones`, `name_region`,
  * `copies` and `remove_regions` must be non-empty.
@@ -676,6 +691,147 @@ export interface AdvanceRevisionsResponse {
    */
   revisionFloor: number;
 }
+
+function createBaseInitClusterRequest(): InitClusterRequest {
+  return {};
+}
+
+export const InitClusterRequest: MessageFns<InitClusterRequest> = {
+  encode(_: InitClusterRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): InitClusterRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseInitClusterRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(_: any): InitClusterRequest {
+    return {};
+  },
+
+  toJSON(_: InitClusterRequest): unknown {
+    const obj: any = {};
+    return obj;
+  },
+
+  create(base?: DeepPartial<InitClusterRequest>): InitClusterRequest {
+    return InitClusterRequest.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<InitClusterRequest>): InitClusterRequest {
+    const message = createBaseInitClusterRequest();
+    return message;
+  },
+};
+
+function createBaseInitClusterResponse(): InitClusterResponse {
+  return { clusterId: "", founded: false };
+}
+
+export const InitClusterResponse: MessageFns<InitClusterResponse> = {
+  encode(message: InitClusterResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== "") {
+      writer.uint32(10).string(message.clusterId);
+    }
+    if (message.founded !== false) {
+      writer.uint32(16).bool(message.founded);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): InitClusterResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseInitClusterResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.clusterId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.founded = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): InitClusterResponse {
+    return {
+      clusterId: isSet(object.clusterId)
+        ? globalThis.String(object.clusterId)
+        : isSet(object.cluster_id)
+        ? globalThis.String(object.cluster_id)
+        : "",
+      founded: isSet(object.founded) ? globalThis.Boolean(object.founded) : false,
+    };
+  },
+
+  toJSON(message: InitClusterResponse): unknown {
+    const obj: any = {};
+    if (message.clusterId !== "") {
+      obj.clusterId = message.clusterId;
+    }
+    if (message.founded !== false) {
+      obj.founded = message.founded;
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<InitClusterResponse>): InitClusterResponse {
+    return InitClusterResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<InitClusterResponse>): InitClusterResponse {
+    const message = createBaseInitClusterResponse();
+    message.clusterId = object.clusterId ?? "";
+    message.founded = object.founded ?? false;
+    return message;
+  },
+};
 
 function createBasePlanChangeRequest(): PlanChangeRequest {
   return {
@@ -4831,6 +4987,19 @@ export const ClusterServiceDefinition = {
   name: "ClusterService",
   fullName: "kindred.v1.ClusterService",
   methods: {
+    /**
+     * Founds the cluster of the node's configured members, unless the cluster already exists. The call is safe to repeat.
+     * The node founds a cluster only if every member confirms that it has no data. Until then, the call fails with
+     * `UNAVAILABLE`, and the error message names the members that the node is waiting for.
+     */
+    initCluster: {
+      name: "InitCluster",
+      requestType: InitClusterRequest as typeof InitClusterRequest,
+      requestStream: false,
+      responseType: InitClusterResponse as typeof InitClusterResponse,
+      responseStream: false,
+      options: {},
+    },
     /** Plans a membership change and reports what data it would move. It doesn't change the cluster. */
     planChange: {
       name: "PlanChange",
@@ -4943,6 +5112,15 @@ export const ClusterServiceDefinition = {
 } as const;
 
 export interface ClusterServiceImplementation<CallContextExt = {}> {
+  /**
+   * Founds the cluster of the node's configured members, unless the cluster already exists. The call is safe to repeat.
+   * The node founds a cluster only if every member confirms that it has no data. Until then, the call fails with
+   * `UNAVAILABLE`, and the error message names the members that the node is waiting for.
+   */
+  initCluster(
+    request: InitClusterRequest,
+    context: CallContext & CallContextExt,
+  ): Promise<DeepPartial<InitClusterResponse>>;
   /** Plans a membership change and reports what data it would move. It doesn't change the cluster. */
   planChange(
     request: PlanChangeRequest,
@@ -5014,6 +5192,15 @@ export interface ClusterServiceImplementation<CallContextExt = {}> {
 }
 
 export interface ClusterServiceClient<CallOptionsExt = {}> {
+  /**
+   * Founds the cluster of the node's configured members, unless the cluster already exists. The call is safe to repeat.
+   * The node founds a cluster only if every member confirms that it has no data. Until then, the call fails with
+   * `UNAVAILABLE`, and the error message names the members that the node is waiting for.
+   */
+  initCluster(
+    request: DeepPartial<InitClusterRequest>,
+    options?: CallOptions & CallOptionsExt,
+  ): Promise<InitClusterResponse>;
   /** Plans a membership change and reports what data it would move. It doesn't change the cluster. */
   planChange(
     request: DeepPartial<PlanChangeRequest>,
