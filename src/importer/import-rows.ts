@@ -17,7 +17,7 @@ import { lifetimesText } from './lifetimes.ts';
 import { rowsText } from './row.ts';
 import { RowImport } from './row-import.ts';
 import { type Entry, keyNamesOf, keyText } from './row-mapping.ts';
-import { checkExpiryFormat, type ImportFlags, rowArguments } from './row-options.ts';
+import { checkExpiryOptions, type ImportFlags, rowArguments } from './row-options.ts';
 import { SEEN_KEYS_MAX } from './seen-keys.ts';
 
 export interface RowSources {
@@ -51,7 +51,7 @@ export async function importRows(command: CommandRun<ImportFlags>, sources: RowS
   const { client, flags, terminal, progress } = command;
   const { bucket = 'default', existing, dryRun = false, json = false } = flags;
   const ttlMs = flags.ttl === undefined ? undefined : parseDurationMs(flags.ttl, '--ttl');
-  checkExpiryFormat(flags);
+  checkExpiryOptions(flags);
   const keyNames = keyNamesOf(flags);
   const target = dryRun ? undefined : await writeTarget(command, bucket, ttlMs);
   const writer = target && new BulkWriter(client, target);
@@ -80,6 +80,7 @@ export async function importRows(command: CommandRun<ImportFlags>, sources: RowS
       hasQuotes: flags.quotes,
     },
     mapping: flags,
+    leases: flags.leases,
     valueBytesMax: target?.valueBytesMax ?? valueBytesMax,
     skip: flags.skip ?? 0,
     nowMs: target?.nowMs ?? Date.now(),
@@ -137,6 +138,8 @@ export async function importRows(command: CommandRun<ImportFlags>, sources: RowS
     throw error;
   run.finish();
   if (totals.duplicates > 0) note(duplicatesText(run, target?.blind, existing));
+  if (run.seen.isFull)
+    note(`warning: only the first ${grouped(SEEN_KEYS_MAX)} distinct keys were checked for duplicates`);
   if (writer !== undefined && writer.possibleSiblings > 0)
     note(
       `${rowsText(writer.possibleSiblings)} had to be retried without a read from all replicas, and may appear as identical siblings. To merge them, run the import again when all nodes are up`,
@@ -198,12 +201,15 @@ function summaryText(
   dryRun: boolean,
   elapsedMs: number,
 ): string {
-  const { imported, kept, failed } = totals;
+  const { imported, kept, leased, failed } = totals;
   const time = elapsedMs < 10_000 || dryRun ? '' : ` in ${Math.round(elapsedMs / 1000)} s`;
   const lines = [
     `${dryRun ? 'dry run: would import' : 'imported'} ${rowsText(imported)} into bucket ${bucket}${time}`,
   ];
   if (kept > 0) lines.push(`skipped ${rowsText(kept)} because the key already has a value`);
+  if (leased > 0) lines.push(`skipped ${rowsText(leased)} because the key has a lease or a session`);
+  if (lifetimes.alreadyExpired > 0)
+    lines.push(`skipped ${rowsText(lifetimes.alreadyExpired)} that had already expired`);
   if (failed > 0) {
     const more =
       failed > badRowsShown && !dryRun
@@ -217,7 +223,7 @@ function summaryText(
 }
 
 function duplicatesText(
-  { totals, firstDuplicate, seen }: RowImport,
+  { totals, firstDuplicate }: RowImport,
   blind: BlindWrite | undefined,
   existing: ImportFlags['existing'],
 ): string {
@@ -226,8 +232,7 @@ function duplicatesText(
     blind === BlindWrite.BLIND_WRITE_ADD_SIBLING
       ? 'Rows with the same key become siblings'
       : `The ${keepsFirst ? 'first' : 'last'} row with each key wins`;
-  const limit = seen.isFull ? ` (only the first ${grouped(SEEN_KEYS_MAX)} keys are tracked)` : '';
-  return `warning: ${rowsText(totals.duplicates)} repeated an earlier key${limit}, first ${firstDuplicate}. ${effect}`;
+  return `warning: ${rowsText(totals.duplicates)} repeated an earlier key, first ${firstDuplicate}. ${effect}`;
 }
 
 function resumeCommand({ files }: RowSources, flags: ImportFlags, done: number): string {

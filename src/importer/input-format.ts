@@ -3,7 +3,7 @@
 import { valueEnd } from '../core/json-scanner.ts';
 import { shellWord } from '../core/shell-words.ts';
 import { UsageError } from '../toolkit/output/terminal.ts';
-import { consulRows, isConsulEntry } from './consul-entry.ts';
+import { consulRow, isConsulEntry } from './consul-entry.ts';
 import type { CsvOptions } from './csv-rows.ts';
 import { dynamodbRow } from './dynamodb-item.ts';
 import type { Input } from './input-text.ts';
@@ -36,16 +36,11 @@ const batch = /^(\{\s*"[^"]*"\s*:\s*){0,2}(\[\s*)?\{\s*"(Put|Delete)Request"\s*:
 /** Matches the start of the `Responses` of `batch-get-item`, up to the first attribute's type. */
 const batchGet = /^\{\s*"[^"]*"\s*:\s*\[\s*\{\s*"[^"]*"\s*:\s*\{\s*"([SNBML]|BOOL|NULL|[SNB]S)"/;
 
-/**
- * Describes the format that a row of plain JSON appears to have, and how to decode it. Such input can also be imported as written, so
- * choosing the format automatically would change what an existing command stores.
- */
+/** Describes the format that a row of plain JSON appears to have, and how to decode it. The row could also be meant as it is. */
 export function undecodedFormat(row: Row): string | undefined {
   if (isConsulEntry(row))
     return 'a Consul export, whose values are in base64. To decode them, use --format consul';
   const { text } = row.whole();
-  if (row.name === 'Responses' && batchGet.test(text))
-    return "the output of DynamoDB's batch-get-item. To import its items, extract them with jq '.Responses[][]', and use --format dynamodb";
   const values = row.fieldNames().map((name) => row.field(name)?.text ?? '');
   if (batch.test(text) || attribute.test(text) || areAttributes(values))
     return 'DynamoDB JSON. To import its items without wrappers such as {"S": ...}, use --format dynamodb, and specify fields by their attribute names';
@@ -89,6 +84,10 @@ export function detectFormat(input: Input, { keyNames, rowsFrom }: ReadOptions):
     return 'etcd';
   if (members.has('Keys') && members.has('Metadata'))
     throw new UsageError(`${name} is an incremental DynamoDB export. Only full exports can be imported`);
+  if (batchGet.test(members.get('Responses') ?? ''))
+    throw new UsageError(
+      `${name} is the output of DynamoDB's batch-get-item. Extract its items with jq '.Responses[][]', and use --format dynamodb`,
+    );
   if (members.has('exportArn') || members.has('dataFileS3Key'))
     throw new UsageError(`${name} is the manifest of a DynamoDB export. Import the files in data/ instead`);
   const typed = /^(\[\s*)?\{\s*"[^"]*"\s*:\s*\{\s*"(S|N|B|BOOL|NULL|M|L|SS|NS|BS)"\s*:/;
@@ -122,7 +121,23 @@ function formatOfOneObject(
     throw new UsageError(
       `${name} holds an object with an array in ${namesText(arrays)}. Use --rows-from ${shellWord(arrays[0] as string)} to import each element as a row, or ${choices}`,
     );
+  const nested = names.filter((member) => /^(\[\s*)*\{/.test(members.get(member) as string));
+  if (nested.length > 0 && !areRecords([...members.values()]))
+    throw new UsageError(
+      `${name} has nested data in ${namesText(nested)}, and is not in a format that the import knows. Convert it to one row per key, for example with jq, or use ${choices}`,
+    );
   return 'json';
+}
+
+/** Returns true for several objects that have a field in common, so that none of them is a wrapper around the real keys. */
+function areRecords(values: readonly string[]): boolean {
+  if (!values.every((value) => value === '' || value[0] === '{')) return false;
+  // The end of the sample may have cut off the fields of the last value.
+  const whole = values.filter((value) => valueEnd(value, 0) > 0);
+  const [first, ...others] = (whole.length > 1 ? whole : values).map(leadingMembers);
+  return (
+    others.length > 0 && [...(first?.keys() ?? [])].some((field) => others.every((one) => one.has(field)))
+  );
 }
 
 /** Returns the JSON object members that start in `head`, the beginning of the input. The last member's value may be truncated. */
@@ -161,7 +176,7 @@ export async function readRows(
     case 'etcd':
       return etcdRows(input, note);
     case 'consul':
-      return arrayOrSequence(input, consulRows(input.name, note));
+      return arrayOrSequence(input, consulRow);
     case 'dynamodb':
       return dynamodbRows(input, options.rowsFrom, note);
   }
@@ -242,7 +257,7 @@ function scannedItems(input: Input, note: Note): RowBatches {
 
 /** Reads the output of `etcdctl get -w json`, in which keys and values are base64, and empty values are omitted. */
 function etcdRows(input: Input, note: Note): RowBatches {
-  const seen = { keys: 0, values: 0, leases: 0 };
+  const seen = { keys: 0, values: 0 };
   const onOthers = (others: ReadonlyMap<string, string>): void => {
     if (!others.has('header')) throw new UsageError(`${input.name} is not the output of etcdctl get -w json`);
     if (others.get('more') === 'true')
@@ -251,19 +266,14 @@ function etcdRows(input: Input, note: Note): RowBatches {
       );
     if (seen.keys > 0 && seen.values === 0)
       note(`${input.name} holds only empty values. Did etcdctl run with --keys-only?`);
-    if (seen.leases > 0)
-      note(
-        `${input.name}: leases are not imported, so keys that had one will not expire with it (${seen.leases} of ${seen.keys})`,
-      );
   };
   return jsonDocuments(input, { kind: 'wrapped', field: 'kvs', onOthers }, (json, line) => {
     const members = membersOf(json);
     seen.keys++;
     if (members.has('value')) seen.values++;
-    if ((members.get('lease') ?? '0') !== '0') seen.leases++;
-    return new JsonRow(
-      `{"keyBase64":${members.get('key') ?? '""'},"valueBase64":${members.get('value') ?? '""'}}`,
-      line,
-    );
+    const entry = `{"keyBase64":${members.get('key') ?? '""'},"valueBase64":${members.get('value') ?? '""'}}`;
+    return Object.assign(new JsonRow(entry, line), {
+      isLeased: !/^"?0"?$/.test(members.get('lease') ?? '0'),
+    });
   });
 }

@@ -11,6 +11,7 @@ export type RowMaker = (json: string, line: number) => Row | BadRow;
 export class JsonRow implements Row {
   readonly line: number;
   readonly name?: string;
+  isLeased = false;
   readonly #json: string;
   readonly #ambiguous = new Set<string>();
   #members: ReadonlyMap<string, string> | undefined;

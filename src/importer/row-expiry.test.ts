@@ -9,107 +9,95 @@ const hourMs = 3_600_000;
 const dayMs = 24 * hourMs;
 const noonMs = Date.UTC(2030, 0, 31, 12);
 
-const warningsOf = async (content: string, options?: Options): Promise<string[]> =>
-  (await read(content, options)).notes.filter((note) => note.startsWith('warning'));
-
 /** A dry run connects to no node. */
 const dryRun = (input: string, ...args: string[]): ReturnType<typeof runCommandLine> =>
   runCommandLine('127.0.0.1:1', ['import', '--dry-run', ...args], { input });
 
-/** Returns the options at the end of a message, as a shell would split them. */
-function advised(message: string | undefined): string[] {
-  const [, options = ''] = / use (--.*)$/.exec(message ?? '') ?? [];
-  return (options.match(/'[^']*'|\S+/g) ?? []).map((word) => word.replaceAll("'", ''));
-}
-
 test.each([
-  ['ttl_days', '3', 3 * dayMs],
-  ['ttl_days', '36500', 36_500 * dayMs],
-  ['ttlMinutes', '90', 1.5 * hourMs],
-  ['TTL (hours)', '1.5', 1.5 * hourMs],
-  ['TTL day(s)', '1', dayMs],
-  ['TTLHOURS', '2', 2 * hourMs],
-  ['expires_in_weeks', '2', 14 * dayMs],
-  ['days_until_expiry', '2', 2 * dayMs],
-  ['ttl_min', '60', hourMs],
-  ['TTLMillis', '1500', 1500],
-  ['ttl_us', '1500000', 1500],
-  ['ttl_ns', '3600000000000', hourMs],
-  ['pttl', '1500', 1500],
-  ['min_ttl', '60', 60_000],
-  ['ttl_seconds', '60', 60_000],
-])('the advice for %s = %s gives the right lifetime, without a warning', async (name, cell, ms) => {
+  ['ttl_days', '3', 'days', 3 * dayMs],
+  ['ttl_days', '36500', 'days', 36_500 * dayMs],
+  ['ttl', '60', 'seconds', 60_000],
+  ['ttlMinutes', '1.44E+03', 'minutes', dayMs],
+  ['TTL (hours)', '1.5', 'hours', 1.5 * hourMs],
+  ['TTLHOURS', '2', 'hours', 2 * hourMs],
+  ['expires_in_weeks', '2', 'weeks', 14 * dayMs],
+  ['ttl_micro_seconds', '1500000', 'microseconds', 1500],
+])('%s = %s is rejected until the options name the field and its unit', async (name, cell, unit, ms) => {
   const input = `id,${name}\na,${cell}\n`;
-  const [warning] = await warningsOf(input);
-  const result = await dryRun(input, '--json', ...advised(warning));
-  expect(result.json()).toMatchObject({
+  const err = expect.stringMatching(
+    /--ttl-field \S*ttl.* --expiry-format UNIT|--ttl-field expires\S* --expiry-format UNIT/i,
+  );
+  for (const args of [[], ['--ttl-field', name]])
+    expect(await dryRun(input, ...args)).toMatchObject({ code: 2, out: '', err });
+  expect((await dryRun(input, '--json', '--ttl-field', name, '--expiry-format', unit)).json()).toMatchObject({
     shortestLifetimeMs: ms,
-    longestLifetimeMs: ms,
     notes: [expect.not.stringContaining('warning')],
   });
 });
 
-test.each<[string, string, Options, object, string]>([
-  ['ttl_days', '3', { ttlField: 'ttl_days' }, { ttlMs: 3000 }, '--ttl-field ttl_days --expiry-format days'],
-  ['ttl_days', '3', { ttlField: 'ttl_days', expiryFormat: 'seconds' }, { ttlMs: 3000 }, 'suggests days'],
-  [
-    'ttl_ms',
-    '3',
-    { ttlField: 'ttl_ms', expiryFormat: 'hours' },
-    { ttlMs: 3 * hourMs },
-    'format milliseconds',
-  ],
-  ['ttl_days', '86400', { ttlField: 'ttl_days' }, { ttlMs: dayMs }, 'Check the lifetimes'],
-  ['TTLMillis', '3', { ttlField: 'ttlmillis' }, { ttlMs: 3000 }, '--expiry-format milliseconds'],
-  ['ttl_months', '3', { ttlField: 'ttl_months' }, { ttlMs: 3000 }, 'convert the numbers to days'],
-  ['pttl', '1896091200', { ttlField: 'pttl' }, { ttlMs: 1_896_091_200 }, 'use --expiry-field pttl'],
-  ['n', '20300131', { ttlField: 'n' }, { ttlMs: 20_300_131_000 }, 'may be a date'],
-  ['expires_at', '47514', { ttlField: 'expires_at' }, { ttlMs: 47_514_000 }, 'may be a date'],
-  ['n', '86.400', { ttlField: 'n' }, { ttlMs: 86_400 }, 'thousands'],
-  ['n', '0', { ttlField: 'n' }, { ttlMs: undefined }, 'Redis'],
-  ['ttl_ms', '2592000000', { expiryField: 'ttl_ms' }, { expiresMs: 2_592_000_000_000 }, '--ttl-field ttl_ms'],
-  ['n', '640316880000000000', { expiryField: 'n' }, { expiresMs: undefined }, '.NET ticks'],
-  ['n', '135405648000000000', { expiryField: 'n' }, { expiresMs: undefined }, 'Windows file time'],
-  ['n', '2573-01-31T12:00Z', { expiryField: 'n' }, { expiresMs: undefined }, '100 years'],
-  ['n', '1.23457E+11', { keyTemplate: '{n:13}' }, { key: Buffer.from('0123457000000') }, 'rounded'],
-])('%s = %s with %j is read as documented, with one warning', async (name, cell, options, entry, text) => {
-  const input = `id,${name}\na,${cell}\nb,${cell}\n`;
-  expect((await read(input, options)).written[0]).toMatchObject(entry);
-  expect(await warningsOf(input, options)).toEqual([expect.stringContaining(text)]);
+test.each([
+  ['pttl', 60],
+  ['ttlMillis', 60],
+  ['ttl_seconds', 60_000],
+  ['TTL (sec)', 60_000],
+])('the name %s states its unit', async (ttlField, ttlMs) => {
+  expect((await read(`id,${ttlField}\na,60`, { ttlField })).written).toMatchObject([{ ttlMs }]);
 });
 
-test('a TTL with an explicit unit may have an exponent', async () => {
-  const { written } = await read('id,n\na,1.44E+03', { ttlField: 'n', expiryFormat: 'minutes' });
-  expect(written).toMatchObject([{ ttlMs: dayMs }]);
+test.each<[string, Options, string]>([
+  ['{"Item":{"id":{"S":"a"}}}\n{"Item":{"id":{"S":"b"},"ttl":{"N":"1896091200"}}}', {}, '--expiry-field ttl'],
+  ['[{"key":"a","ttl":-1},{"key":"b","ttl":60}]', {}, '--ttl-field ttl --expiry-format'],
+  ['[{"id":1,"ttl":60,"expireat":1896091200.5}]', {}, '--expiry-field expireat'],
+  ['id,Expires At\na,01/02/2030', {}, "--expiry-field 'Expires At'"],
+  ['id,expires\na,640316880000000000', {}, 'write it like'],
+  ['key,value,expireTime\na,1,2030-01-31T12:00:00Z', { wholeRow: true }, '--expiry-field expireTime'],
+  ['[{"id":1,"ttl_ms":5}]', { ttlField: 'tll_ms' }, 'use --ttl-field ttl_ms.'],
+])('the expiry in %j is dropped only with --ignore-expiry', async (content, options, advice) => {
+  await expect(read(content, options)).rejects.toThrow(advice);
+  const { written } = await read(content, { ...options, ignoreExpiry: true });
+  expect(written.at(-1)).toMatchObject({ expiresMs: undefined, ttlMs: undefined });
 });
 
-test('a rounded time in JSON gets a warning', async () => {
-  expect(await warningsOf('[{"id":1,"n":1.89609E+09}]', { expiryField: 'n' })).toEqual([
+test('a TTL of 0 needs --zero-ttl', async () => {
+  const [input, ttlField] = ['id,pttl\na,0', 'pttl'];
+  await expect(read(input, { ttlField })).rejects.toThrow('--zero-ttl expired or --zero-ttl never');
+  expect((await read(input, { ttlField, zeroTtl: 'never' })).written).toMatchObject([{ ttlMs: undefined }]);
+  expect(await read(input, { ttlField, zeroTtl: 'expired' })).toMatchObject({ written: [], bad: [] });
+});
+
+test.each([
+  ['2030-01-31 12:00', 'UTC', noonMs],
+  ['2030-01-31 06:30', '-05:30', noonMs],
+  ['2030-01-31 13:00', 'Europe/Berlin', noonMs],
+  ['2030-07-01', 'Europe/Berlin', Date.UTC(2030, 5, 30, 22)],
+  ['2030-03-31 03:00', 'Europe/Berlin', Date.UTC(2030, 2, 31, 1)],
+  ['2026-12-31 20:00', 'America/New_York', Date.UTC(2027, 0, 1, 1)],
+])('%s is read only with a time zone, such as %s', async (cell, timeZone, expiresMs) => {
+  const input = `id,n\na,${cell}`;
+  await expect(read(input, { expiryField: 'n' })).rejects.toThrow(/line 2: .* --time-zone/);
+  expect((await read(input, { expiryField: 'n', timeZone })).written).toMatchObject([{ expiresMs }]);
+});
+
+test('a time needs no zone if it means the same in all of them', async () => {
+  const never = ['0', '9999-12-31', '0001-01-01', '9223372036854775807', '0000-00-00 00:00:00', '1970-01-01'];
+  const rows = [...never, '2026-12-31 12:00'].map((cell, at) => `${at},${cell}`);
+  expect(await read(`id,n\n${rows.join('\n')}`, { expiryField: 'n' })).toMatchObject({
+    written: never.map(() => ({ expiresMs: undefined })),
+    bad: [],
+  });
+});
+
+test('an expired row is skipped, so that it erases no value', async () => {
+  const { code, out, err } = await dryRun('key,value,n\na,1,1700000000\nb,2,\n', '--expiry-field', 'n');
+  expect([code, out]).toEqual([0, '"b" = "2"\n']);
+  expect(err).toContain('skipped 1 row that had already expired');
+});
+
+test('a rounded time in JSON is a bad row', async () => {
+  expect((await read('[{"id":1,"n":1.89609E+09}]', { expiryField: 'n' })).bad).toEqual([
     expect.stringContaining('rounded'),
   ]);
 });
-
-test.each<[string, Options]>([
-  ['id,ttl\na,20300131', { ttlField: 'ttl', expiryFormat: 'seconds' }],
-  ['id,ttl_months\na,90', { ttlField: 'ttl_months', expiryFormat: 'days' }],
-  ['id,pttl\na,1814400000\nb,1814399123', { ttlField: 'pttl' }],
-  ['id,ttl\na,-1\nb,\nc,1.5', { ttlField: 'ttl' }],
-  ['id,ttl_seconds\na,1896091200', { expiryField: 'ttl_seconds' }],
-  ['id,expires_at_ms\na,1896091200000', { expiryField: 'expires_at_ms' }],
-  [
-    'id,n\na,0\nb,9999-12-31\nc,0001-01-01\nd,9223372036854775807\ne,0000-00-00 00:00:00\nf,1970-01-01',
-    { expiryField: 'n' },
-  ],
-])('%j with %j gets no warning', async (content, options) => {
-  expect(await read(content, options)).toMatchObject({ bad: [], notes: [expect.any(String)] });
-});
-
-test.each(['expiry\na,20300131', 'expires_at\na,47514', 'expires\na,640316880000000000'])(
-  'the date in %j is not recommended as a TTL',
-  async (column) => {
-    expect(await warningsOf(`id,${column}`)).toEqual([expect.stringContaining('write it like')]);
-  },
-);
 
 test.each<[string, Options['expiryFormat'], number]>([
   ['31/01/2030 12:00', 'day-first', noonMs],
@@ -122,7 +110,7 @@ test.each<[string, Options['expiryFormat'], number]>([
   ['2030-01-31T12:00Z', 'day-first', noonMs],
   ['2030-01-31 13:00:00 +0100 CET', undefined, noonMs],
 ])('%s with the format %s', async (cell, expiryFormat, expiresMs) => {
-  const options = { expiryField: 'n', ...(expiryFormat && { expiryFormat }) };
+  const options = { expiryField: 'n', timeZone: 'UTC', ...(expiryFormat && { expiryFormat }) };
   expect((await read(`id,n\na,"${cell}"`, options)).written).toMatchObject([{ expiresMs }]);
 });
 
@@ -133,7 +121,12 @@ test.each<[string, Options, string]>([
   ['31/01/30', { expiryField: 'n', expiryFormat: 'day-first' }, 'two-digit year'],
   ['2030-01-31 13:00 AM', { expiryField: 'n' }, "doesn't exist"],
   ['1896091200', { ttlField: 'n', expiryFormat: 'seconds' }, 'use --expiry-field n'],
-  ['40000', { ttlField: 'n', expiryFormat: 'days' }, 'too large for a TTL in days'],
+  ['40000', { ttlField: 'n', expiryFormat: 'days' }, 'too large for a TTL in days (at most 100 years)'],
+  ['86.400', { ttlField: 'n', expiryFormat: 'seconds' }, 'thousands'],
+  ['640316880000000000', { expiryField: 'n' }, '100 years'],
+  ['135405648000000000', { expiryField: 'n' }, '100 years'],
+  ['2030-10-27 02:30', { expiryField: 'n', timeZone: 'Europe/Berlin' }, 'occurs twice'],
+  ['2030-03-31 02:30', { expiryField: 'n', timeZone: 'Europe/Berlin' }, "doesn't occur"],
 ])('the cell %s is a bad row with %j', async (cell, options, cause) => {
   expect((await read(`id,n\na,${cell}`, options)).bad).toEqual([expect.stringContaining(cause)]);
 });
@@ -146,44 +139,23 @@ test.each(['2030-02-30', '30/02/2030', 'soon'])(
   },
 );
 
-test.each<[string, string, Options['expiryFormat'], RegExp]>([
-  [
-    'n',
-    '40000',
-    'days',
-    /at most 100 years\)\. If it has another unit, .*--expiry-format\. .*leave it empty$/,
-  ],
-  [
-    'n',
-    '2592000000',
-    undefined,
-    /at most about 31 years\)\. .*use --expiry-field n\. If it has another unit/,
-  ],
-  [
-    'ttl_ns',
-    '3600000000000',
-    undefined,
-    /use --ttl-field ttl_ns --expiry-format nanoseconds\. For no expiry/,
-  ],
-])(
-  '%s = %s is too large in the format %s, and gets the limit and the remedies',
-  async (name, cell, expiryFormat, text) => {
-    const { bad } = await read(`id,${name}\na,${cell}`, {
-      ttlField: name,
-      ...(expiryFormat && { expiryFormat }),
-    });
-    expect(bad).toEqual([expect.stringMatching(text)]);
-  },
-);
-
 test.each([
   ['--expiry-format days', '--ttl-field'],
   ['--expiry-field n --expiry-format days', '--ttl-field'],
   ['--ttl-field n --expiry-format day-first', '--expiry-field'],
+  ['--time-zone UTC', '--expiry-field'],
+  ['--zero-ttl never', '--ttl-field'],
 ])('%s is rejected', async (args, needed) => {
   expect(await dryRun('id,n\na,3', ...args.split(' '))).toMatchObject({
     code: 2,
     err: expect.stringContaining(`needs ${needed}`),
+  });
+});
+
+test.each(['BST', 'Europe/Atlantis', '+25:00'])('the time zone %s is rejected', async (zone) => {
+  expect(await dryRun('id,n\na,3', '--expiry-field', 'n', '--time-zone', zone)).toMatchObject({
+    code: 2,
+    err: expect.stringContaining('a name such as Europe/Berlin'),
   });
 });
 
@@ -192,7 +164,7 @@ test.each([
   [['--ttl', '2d'], 'shortest 1m, longest 2d; 0 rows never expire'],
   [['--skip', '2'], 'shortest 1h, longest 1h; 0 rows never expire'],
 ])('a dry run with %j ends with the lifetimes', async (args, text) => {
-  const { err } = await dryRun('id,ttl\na,60\nb,\nc,3600\nd,soon\n', '--ttl-field', 'ttl', ...args);
+  const { err } = await dryRun('id,ttl_sec\na,60\nb,\nc,3600\nd,soon\n', '--ttl-field', 'ttl_sec', ...args);
   expect(err.trimEnd().split('\n').at(-1)).toBe(`lifetimes: ${text}`);
 });
 

@@ -72,8 +72,8 @@ test.each<[string, Options, string[]]>([
   ['a\t"x" y\nb\t{"c":1}\n', { headerLine: 0, hasQuotes: false }, ['a="x" y', 'b={"c":1}']],
   ['t,u,v\nx,y,z\n', { keyTemplate: 'k:{t}:{U}', valueField: 'v' }, ['k:x:y=z']],
   ['t,u,v\nx,y,z\n', { groupField: 't', keyField: 'u', valueField: 'v' }, ['x/y=z']],
-  ['{"a":"1","b":{"c": 1e400},"d":null}', {}, ['a=1', 'b={"c":1e400}', 'd=null']],
-  ['{"a":{"v":1}}', { keyTemplate: 'u:{key}', valueField: 'v' }, ['u:a=1']],
+  ['{"a":"1","b":{"c": 1e400},"d":null}', { format: 'json' }, ['a=1', 'b={"c":1e400}', 'd=null']],
+  ['{"a":{"v":1},"b":{"v":2}}', { keyTemplate: 'u:{key}', valueField: 'v' }, ['u:a=1', 'u:b=2']],
   ['{"key":"a","value":"1"}', {}, ['a=1']],
   [
     '{"key":"a","value":[1]}\n{"keyBase64":"/w==","keyGroup":"g","valueBase64":"AP8="}',
@@ -94,11 +94,13 @@ test.each<[string, Options, string[]]>([
 });
 
 test('the output of etcdctl 3.4', async () => {
-  const { entries, notes } = await read(
-    '{"header":{"cluster_id":14841639068965178418,"member_id":10276657743932975437,"revision":6,"raft_term":2},"kvs":[{"key":"L2Jpbg==","create_revision":4,"mod_revision":4,"version":1,"value":"AP8B"},{"key":"L2NvbmZpZy9lbXB0eQ==","create_revision":3,"mod_revision":3,"version":1},{"key":"L2xlYXNl","create_revision":5,"mod_revision":5,"version":1,"value":"aGVsZA==","lease":7587899826631417098}],"more":true,"count":5}\n',
-  );
+  const content =
+    '{"header":{"cluster_id":14841639068965178418,"member_id":10276657743932975437,"revision":6,"raft_term":2},"kvs":[{"key":"L2Jpbg==","create_revision":4,"mod_revision":4,"version":1,"value":"AP8B"},{"key":"L2NvbmZpZy9lbXB0eQ==","create_revision":3,"mod_revision":3,"version":1},{"key":"L2xlYXNl","create_revision":5,"mod_revision":5,"version":1,"value":"aGVsZA==","lease":7587899826631417098}],"more":true,"count":5}\n';
+  await expect(read(content)).rejects.toThrow(/--leases skip .* --leases drop/);
+  expect((await read(content, { leases: 'skip' })).entries).toEqual(['/bin=0x00ff01', '/config/empty=']);
+  const { entries, notes } = await read(content, { leases: 'drop' });
   expect(entries).toEqual(['/bin=0x00ff01', '/config/empty=', '/lease=held']);
-  expect(notes.join('\n')).toMatch(/only 3 of 5 keys.*\n.*leases are not imported/);
+  expect(notes.join('\n')).toContain('only 3 of 5 keys');
 });
 
 test('JSON Lines are recognized although the first line is long', async () => {

@@ -24,6 +24,8 @@ export interface RowTotals {
   imported: number;
   /** Rows that were skipped because their key already had a value. */
   kept: number;
+  /** Rows that `--leases skip` left out. */
+  leased: number;
   /** Rows that repeat the key of an earlier row. */
   duplicates: number;
   failed: number;
@@ -35,6 +37,8 @@ export interface RowImportOptions {
   readonly format: Format | undefined;
   readonly read: ReadOptions;
   readonly mapping: MappingOptions;
+  /** What to do with a key that has a lease or a session. Without a choice, such a key stops the import. */
+  readonly leases: 'skip' | 'drop' | undefined;
   readonly valueBytesMax: number;
   readonly skip: number;
   readonly nowMs: number;
@@ -50,8 +54,8 @@ export interface RowImportOptions {
 }
 
 export class RowImport {
-  readonly totals: RowTotals = { imported: 0, kept: 0, duplicates: 0, failed: 0, done: 0 };
-  /** Covers the rows that `totals.imported` counts. */
+  readonly totals: RowTotals = { imported: 0, kept: 0, leased: 0, duplicates: 0, failed: 0, done: 0 };
+  /** Covers the rows that `totals.imported` counts, and those that were skipped because they had expired. */
   readonly lifetimes: LifetimeTotals = noLifetimes();
   firstDuplicate: string | undefined;
   readonly seen: SeenKeys = new SeenKeys();
@@ -60,7 +64,6 @@ export class RowImport {
   /** The row numbers of the writes in progress, in ascending order. */
   readonly #open = new RenewedSet<number>();
   readonly #warnings: MeaningWarnings;
-  #hasUndecodedInput = false;
   #hasPaddedKey = false;
   #rows = 0;
   #described = '';
@@ -71,7 +74,7 @@ export class RowImport {
   constructor(writer: BulkWriter | undefined, options: RowImportOptions) {
     this.#writer = writer;
     this.#options = options;
-    this.#warnings = new MeaningWarnings(options.mapping, options.nowMs, options.note);
+    this.#warnings = new MeaningWarnings(options.mapping, options.note);
   }
 
   /** Reports the warnings that depend on all inputs. */
@@ -115,12 +118,11 @@ export class RowImport {
 
   #startMapping({ name }: Input, format: Format, first: Row): RowMapper {
     const { mapping, note } = this.#options;
-    // This warning comes first, because it may explain why the row has no key.
-    const other = format === 'json' || format === 'jsonl' ? undecodedFormat(first) : undefined;
-    if (other !== undefined && !this.#hasUndecodedInput) {
-      this.#hasUndecodedInput = true;
-      note(`warning: ${name} looks like ${other}`);
-    }
+    // This check comes first, because it may explain why the row has no key.
+    const isDetected = this.#options.format === undefined && (format === 'json' || format === 'jsonl');
+    const other = isDetected ? undecodedFormat(first) : undefined;
+    if (other !== undefined)
+      throw new UsageError(`${name} looks like ${other}. To store it as it is, use --format ${format}`);
     const mapper = new RowMapper(first, mapping, name, this.#options);
     const hasFixedFields = format === 'etcd' || format === 'consul';
     const description = `${FORMAT_NAMES[format]}${hasFixedFields ? '' : `; ${mapper.latest.description}`}`;
@@ -130,6 +132,15 @@ export class RowImport {
   }
 
   #importRow(input: Input, row: Row, mapper: RowMapper): void {
+    const { leases, nowMs } = this.#options;
+    if (row.isLeased === true && leases !== 'drop') {
+      if (leases === undefined)
+        throw new UsageError(
+          `${input.name}, line ${row.line}: a key has a lease or a session, which can't be imported. Use --leases skip to leave such keys out, or --leases drop to import them as ordinary keys`,
+        );
+      this.totals.leased++;
+      return;
+    }
     const entry = mapper.entryOf(row);
     if ('problem' in entry) {
       this.#reject(input, entry);
@@ -137,8 +148,11 @@ export class RowImport {
     }
     this.#checkForm(input, entry, mapper.latest.isWholeRow);
     if (row.isTabular) this.#checkSpaces(input, entry);
-    this.#warnings.check(input.name, row, entry, mapper.latest);
-    this.#write(input, entry, this.#rows - 1);
+    this.#warnings.check(input.name, row, mapper.latest);
+    // Writing an expired row would erase the key's current value.
+    if (entry.ttlMs === 0 || (entry.expiresMs ?? Number.POSITIVE_INFINITY) <= nowMs)
+      this.lifetimes.alreadyExpired++;
+    else this.#write(input, entry, this.#rows - 1);
   }
 
   /** Warns once about spaces around a key, which are easy to miss in a table. */

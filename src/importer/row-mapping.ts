@@ -7,14 +7,21 @@ import { grouped } from '../core/failure.ts';
 import { shellWord } from '../core/shell-words.ts';
 import { decodeText } from '../toolkit/output/bytes-text.ts';
 import { UsageError } from '../toolkit/output/terminal.ts';
-import { badValueAdvice, largeTtlAdvice, type NamedField } from './expiry-advice.ts';
-import { isExpiryName } from './expiry-name.ts';
+import { type ExpiryOptions, ExpiryReader } from './expiry-reader.ts';
 import { membersOf } from './json-text.ts';
 import { decimalOf, type Padding, padded, paddedField, placeholderText, widened } from './padded-number.ts';
-import { type BadRow, type Field, findName, namesText, type Row } from './row.ts';
-import { type ExpiryFormat, type RowExpiry, readExpirationTime, readTtl } from './row-expiry.ts';
+import {
+  type BadRow,
+  duplicateField,
+  type Field,
+  findName,
+  invalidField,
+  namesText,
+  type Row,
+  RowError,
+} from './row.ts';
 
-export interface MappingOptions {
+export interface MappingOptions extends ExpiryOptions {
   readonly keyField?: string;
   /** Text with field names in braces: `user:{id}`. A number can be padded: `{price:6.2}`. */
   readonly keyTemplate?: string;
@@ -22,9 +29,6 @@ export interface MappingOptions {
   readonly valueField?: string;
   readonly wholeRow?: boolean;
   readonly contentType?: string;
-  readonly expiryField?: string;
-  readonly ttlField?: string;
-  readonly expiryFormat?: ExpiryFormat;
 }
 
 interface MappingLimits {
@@ -51,8 +55,6 @@ export interface Entry {
   readonly metadata: Readonly<Record<string, string>> | undefined;
   /** Milliseconds since the Unix epoch. */
   readonly expiresMs: number | undefined;
-  /** True if `expiresMs` comes from a time without a zone, which was read as UTC. */
-  readonly lacksZone: boolean;
   readonly ttlMs: number | undefined;
 }
 
@@ -80,12 +82,11 @@ export function keyNamesOf({ keyField, keyTemplate }: MappingOptions): readonly 
   return field === undefined ? [name] : [field.name, name];
 }
 
-class RowError extends Error {}
-
 /** Maps the rows of one input. JSON rows can differ in their fields, so each set of field names gets its own mapping. */
 export class RowMapper {
   readonly #options: MappingOptions;
   readonly #limits: MappingLimits;
+  readonly #expiries: ExpiryReader;
   readonly #first: RowMapping;
   #latest: RowMapping;
 
@@ -93,7 +94,8 @@ export class RowMapper {
   constructor(first: Row, options: MappingOptions, source: string, limits: MappingLimits) {
     this.#options = options;
     this.#limits = limits;
-    this.#first = new RowMapping(first, options, limits);
+    this.#expiries = new ExpiryReader(options, source, limits.nowMs);
+    this.#first = new RowMapping(first, options, limits, this.#expiries);
     this.#latest = this.#first;
     const problem = this.#first.missingField(first);
     if (problem !== undefined) throw new UsageError(`${source}, line ${first.line}: ${problem}`);
@@ -104,12 +106,13 @@ export class RowMapper {
     return this.#latest;
   }
 
+  /** Throws UsageError if the row's expiry has a meaning that only an option can settle. */
   entryOf(row: Row): Entry | BadRow {
     const names = row.fieldNames();
     const known = this.#latest.names;
     // All rows of a CSV file share one array of names.
     if (names !== known && (names.length !== known.length || names.some((name, at) => name !== known[at])))
-      this.#latest = new RowMapping(row, this.#options, this.#limits);
+      this.#latest = new RowMapping(row, this.#options, this.#limits, this.#expiries);
     const [expected, found] = [this.#first.defaultKey, this.#latest.defaultKey];
     if (found === expected) return this.#latest.entryOf(row);
     const shared = found && findName(this.#first.names, found);
@@ -132,8 +135,9 @@ export class RowMapping {
   /** The unpadded fields that order the keys within a group, or after the first field of a template. */
   readonly sortFields: readonly SortField[];
   readonly keyFields: readonly string[];
-  /** The fields whose names suggest an expiry, if the mapping reads none. */
-  readonly ignoredExpiryFields: readonly string[];
+  /** The fields whose names suggest an expiry that the mapping doesn't read. */
+  readonly #unreadExpiries: readonly string[];
+  readonly #expiries: ExpiryReader;
   /** The key template, with literal text at even indexes and field names at odd indexes. Empty if the key is `Row.name`. */
   readonly #key: readonly string[];
   /** The padding of the key's numbers, by their index in the template. */
@@ -149,7 +153,7 @@ export class RowMapping {
   /** The fields that the options name. */
   readonly #chosen: string[] = [];
 
-  constructor(row: Row, options: MappingOptions, limits: MappingLimits) {
+  constructor(row: Row, options: MappingOptions, limits: MappingLimits, expiries: ExpiryReader) {
     const { keyField, keyTemplate, groupField, valueField, wholeRow = false } = options;
     const names = row.fieldNames();
     this.names = names;
@@ -195,7 +199,8 @@ export class RowMapping {
         ? [{ at, name, isLast: parts.slice(at + 1).join('') === '' }]
         : [],
     );
-    this.ignoredExpiryFields = expiry === undefined && !this.#isPlain ? names.filter(isExpiryName) : [];
+    this.#expiries = expiries;
+    this.#unreadExpiries = this.#isPlain ? [] : expiries.unread(names);
     const keyText = keyTemplate ?? (key === undefined ? 'the member name' : namesText([key]));
     const whole = row.name === undefined ? 'the whole row as JSON' : "the member's value";
     this.description = `the key is ${keyText}, and the value is ${this.#value === undefined ? whole : namesText([this.#value])}`;
@@ -205,9 +210,8 @@ export class RowMapping {
     return this.#value === undefined;
   }
 
-  expiryField(row: Row): NamedField | undefined {
-    const name = this.#expiry;
-    return name === undefined || !row.field(name) ? undefined : { name, field: required(row, name) };
+  hasExpiryField(row: Row): boolean {
+    return this.#expiry !== undefined && row.field(this.#expiry) !== undefined;
   }
 
   /** Returns the key as a template in which more fields are padded. */
@@ -247,7 +251,7 @@ export class RowMapping {
     const data = bytesOf(value, 'the value');
     checkLength('value', data, this.#limits.valueBytesMax);
     const extras = this.#isPlain ? this.#extrasOf(row) : undefined;
-    const expiry = this.#expiryOf(row);
+    const expiry = this.#expiries.read(row, this.#expiry, this.#unreadExpiries);
     const contentType =
       this.#options.contentType ?? extras?.contentType ?? (value.type === 'json' ? 'application/json' : '');
     return {
@@ -257,23 +261,9 @@ export class RowMapping {
       data,
       contentType,
       metadata: extras?.metadata,
-      expiresMs: expiry?.kind === 'time' ? expiry.ms : extras?.expiresMs,
-      lacksZone: expiry?.kind === 'time' && expiry.lacksZone,
-      ttlMs: expiry?.kind === 'ttl' ? expiry.ms : undefined,
+      expiresMs: expiry.kind === 'time' ? expiry.ms : extras?.expiresMs,
+      ttlMs: expiry.kind === 'ttl' ? expiry.ms : undefined,
     };
-  }
-
-  #expiryOf(row: Row): RowExpiry | undefined {
-    const named = this.expiryField(row);
-    if (named === undefined) return undefined;
-    const { name, field } = named;
-    const { ttlField, expiryFormat: format } = this.#options;
-    const { nowMs } = this.#limits;
-    const isTtl = ttlField !== undefined;
-    const expiry = isTtl ? readTtl(field, name, format) : readExpirationTime(field, nowMs, format);
-    if (expiry.kind !== 'invalid') return expiry;
-    const advice = expiry.isTooLarge ? largeTtlAdvice(named, nowMs) : badValueAdvice(named, isTtl, nowMs);
-    throw invalidField(name, field.text, `${expiry.reason}. ${advice}`);
   }
 
   #keyOf(row: Row): Buffer {
@@ -359,14 +349,6 @@ function required(row: Row, name: string): Field {
   if (field === undefined) throw new RowError(`the field ${namesText([name])} is missing`);
   if (field.isAmbiguous) throw duplicateField(name);
   return field;
-}
-
-function duplicateField(name: string): RowError {
-  return new RowError(`the field ${namesText([name])} appears twice with different values. Keep only one`);
-}
-
-function invalidField(name: string, text: string, reason: string): RowError {
-  return new RowError(`the field ${namesText([name])} holds ${namesText([text])}, which ${reason}`);
 }
 
 /** Returns the text of a key field, or '' if it is a JSON string, which the source also sorted as text. */

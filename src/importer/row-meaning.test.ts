@@ -1,10 +1,12 @@
-/** Tests that an import keeps the expiry, the order and the decoded values of its rows, or warns that it doesn't. */
+/** Tests that an import keeps the expiry, the order and the decoded values of its rows, or says that it can't. */
 
 import { readFileSync } from 'node:fs';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { partial } from '../../test/support/fakes/partial.ts';
 import { type Options, pretty, read } from '../../test/support/import-preview.ts';
-import type { Format } from './input-format.ts';
+import { detectFormat, type Format, type ReadOptions } from './input-format.ts';
+import type { Input } from './input-text.ts';
 import type { Entry } from './row-mapping.ts';
 
 const warningsOf = async (content: string, options?: Options): Promise<string[]> =>
@@ -37,11 +39,10 @@ test.each([
 });
 
 test.each<[string, Options, Partial<Entry>]>([
-  ['{"a":{"ttl":90.5}}', { ttlField: 'ttl' }, { ttlMs: 90_500 }],
+  ['{"a":{"ttl":90.5}}', { format: 'json', ttlField: 'ttl', expiryFormat: 'seconds' }, { ttlMs: 90_500 }],
   ['id,pttl\na,1500', { ttlField: 'pttl' }, { ttlMs: 1500 }],
   ['[{"id":1,"cookie":{"end":1896091200}}]', { expiryField: 'cookie.end' }, { expiresMs: noonMs }],
   ['key,value,expireTime\na,1,1896091200', { expiryField: 'expireTime' }, { expiresMs: noonMs }],
-  ['id,end\na,2030-01-31 12:00', { expiryField: 'end' }, { expiresMs: noonMs }],
 ])('the expiry of %j with %j', async (content, options, expiry) => {
   expect((await read(content, options)).written).toMatchObject([expiry]);
 });
@@ -58,8 +59,8 @@ test.each(['', 'NULL', '0', '-1', '9999-12-31T23:59:59Z', '253402300799'])(
 
 test.each<[string, Options, string]>([
   ['3600', { expiryField: 'n' }, '--ttl-field n'],
-  ['1896091200', { ttlField: 'n' }, '--expiry-field n'],
-  ['soon', { ttlField: 'n' }, 'not a number of seconds'],
+  ['1896091200', { ttlField: 'n', expiryFormat: 'seconds' }, '--expiry-field n'],
+  ['soon', { ttlField: 'n', expiryFormat: 'seconds' }, 'not a number of seconds'],
   ['01/02/2030', { expiryField: 'n' }, 'the day or the month'],
   ['2030-02-30T12:00Z', { expiryField: 'n' }, "doesn't exist"],
   ['2030-01-31 12:00 CST', { expiryField: 'n' }, 'not a supported time'],
@@ -77,18 +78,14 @@ test.each<[string, Options, string]>([
 });
 
 test('a misspelled expiry column stops the import', async () => {
-  await expect(read('id,ttl\na,5', { ttlField: 'tll' })).rejects.toThrow('no field named "tll"');
+  await expect(read('id,ttl\na,5', { ttlField: 'tll', expiryFormat: 'days' })).rejects.toThrow(
+    'no field named "tll"',
+  );
 });
 
 test.each<[string, Options, string]>([
-  ['{"Item":{"id":{"S":"a"}}}\n{"Item":{"id":{"S":"b"},"ttl":{"N":"1896091200"}}}', {}, '--expiry-field ttl'],
-  ['[{"key":"a","ttl":-1},{"key":"b","ttl":60},{"key":"c","ttl":9}]', {}, '--ttl-field ttl'],
-  ['{"a":{"ttl":60,"expireat":1896091200.5}}', {}, '--expiry-field expireat'],
-  ['id,Expires At\na,01/02/2030', {}, "--expiry-field 'Expires At'"],
-  ['key,value,expireTime\na,1,2030-01-31T12:00:00Z', { wholeRow: true }, '--expiry-field expireTime'],
-  ['[{"id":1,"ttl":5}]', { ttlField: 'tll' }, 'no row has a field named "tll"'],
-  ['id,end\na,2030-01-31\nb,2030-02-01', { expiryField: 'end' }, 'no time zone'],
-  ['id,end\na,1700000000\nb,1896091200', { expiryField: 'end' }, '1 row had already expired'],
+  ['[{"id":1,"n":5}]', { expiryField: 'm' }, 'no row has a field named "m"'],
+  ['id,n\na,1.23457E+11\nb,1.23457E+11', { keyTemplate: '{id}{n:13}' }, 'rounded'],
   ['g,n\na,9\na,12', { groupField: 'g', keyField: 'n' }, "--key-template '{n:20}'"],
   ['[{"g":1,"n":-1},{"g":22,"n":-2.25}]', { keyTemplate: 'o:{g}:{n}' }, "--key-template 'o:{g}:{n:20.2}'"],
   ['g,n\na,1\na,1.5', { groupField: 'g', keyTemplate: '{n}:x' }, "--key-template '{n:20.1}:x'"],
@@ -102,7 +99,7 @@ test.each<[string, Options?]>([
   ['g,id\na,09\na,12.5', { groupField: 'g' }],
   ['g,id\na,9\na,12\na,x', { groupField: 'g' }],
   ['[{"g":"a","id":"9"},{"g":"a","id":"12"}]', { groupField: 'g' }],
-  ['{"north":{"N":5}}'],
+  ['{"north":{"N":5},"south":{"N":6}}'],
 ])('%j loses nothing, so it gets no warning', async (content, options) => {
   expect(await warningsOf(content, options)).toEqual([]);
 });
@@ -182,10 +179,10 @@ test.each([
 
 test('reports Consul locks, and entries that are not from Consul', async () => {
   const content = '[{"Key":"a","Value":null,"Session":"s"},{"key":"b"},{"key":"c","value":"x y"}]';
-  expect(await read(content, { format: 'consul' })).toMatchObject({
+  await expect(read(content, { format: 'consul' })).rejects.toThrow('--leases skip');
+  expect(await read(content, { format: 'consul', leases: 'drop' })).toMatchObject({
     entries: ['a='],
     bad: [expect.stringContaining('expected a Consul entry'), expect.stringContaining('not valid base64')],
-    notes: expect.arrayContaining([expect.stringContaining('sessions are not imported')]),
   });
 });
 
@@ -193,16 +190,34 @@ test.each<[string, Options, string, Format]>([
   [`[${consulEntry}]`, {}, `a=${consulEntry}`, 'consul'],
   [`[${consulEntry}]`, { valueField: 'value' }, 'a=AP8=', 'consul'],
   [`[${items}]`, { keyField: 'id.N' }, `1=${items[0]}`, 'dynamodb'],
-  [`{"A":${requests},"B":${requests}}`, {}, `A=${requests}`, 'dynamodb'],
   [
     `{"A":${requests}}`,
     { rowsFrom: 'A', keyField: 'PutRequest.Item.id.N' },
     `1={"PutRequest":{"Item":${items[0]}}}`,
     'dynamodb',
   ],
-])('%s with %j is still stored as written, with a warning', async (content, options, entry, format) => {
-  expect((await read(content, options)).entries[0]).toBe(entry);
-  expect(await warningsOf(content, options)).toEqual([expect.stringContaining(`--format ${format}`)]);
+])('%s with %j is stored as written only with --format json', async (content, options, entry, format) => {
+  await expect(read(content, options)).rejects.toThrow(new RegExp(`--format ${format}.*--format json$`));
+  expect((await read(content, { ...options, format: 'json' })).entries[0]).toBe(entry);
+});
+
+test.each([
+  '{"action":"get","node":{"dir":true,"nodes":[{"key":"/color","value":"blue"}]}}',
+  '{"action":"get","node":{"key":"/color","value":"blue"}}',
+  '{"users":{"ann":{"age":1},"ben":{"age":2}}}',
+  '{"meta":{"count":1},"data":{"color":"blue"}}',
+  '{"users":[{"id":1}],"carts":[{"id":1}]}',
+])('the members of %s become keys only with --format json', async (content) => {
+  await expect(read(content)).rejects.toThrow(/nested data .* --format json/);
+  const { written } = await read(content, { format: 'json' });
+  expect(written.map(({ key }) => String(key))).toEqual(Object.keys(JSON.parse(content)));
+});
+
+test('an object of records needs no option, wherever the sample ends', () => {
+  const text = '{"a":{"n":1},"b":{"m":1,"n":2},"c": {"m":1,"n":3}}';
+  const options = partial<ReadOptions>({ keyNames: ['key'], rowsFrom: undefined });
+  for (let end = text.indexOf(',"c"'); end <= text.length; end++)
+    expect(detectFormat(partial<Input>({ name: 'f', head: text.slice(0, end) }), options)).toBe('json');
 });
 
 test('the base64 of a Consul value may have line breaks', async () => {
@@ -210,10 +225,8 @@ test('the base64 of a Consul value may have line breaks', async () => {
   expect(entries).toEqual(['a=blue']);
 });
 
-test('a DynamoDB request with a table name is one item, and the output of batch-get-item gets a warning', async () => {
+test('a DynamoDB request with a table name is one item, and the output of batch-get-item is rejected', async () => {
   const item = '{"id":{"S":"a"}}';
   expect((await read(`{"TableName":"T","Item":${item}}`)).entries).toEqual(['a={"id":"a"}']);
-  expect(await warningsOf(`{"Responses":{"T":[${item}]},"UnprocessedKeys":{}}`)).toEqual([
-    expect.stringContaining('batch-get-item'),
-  ]);
+  await expect(read(`{"Responses":{"T":[${item}]},"UnprocessedKeys":{}}`)).rejects.toThrow('batch-get-item');
 });

@@ -1,10 +1,10 @@
 import { InvalidArgumentError, Option } from 'commander';
 import { type ConnectionFlags, parseCount } from '../toolkit/client/request-options.ts';
 import { UsageError } from '../toolkit/output/terminal.ts';
-import { TTL_UNITS } from './expiry-name.ts';
 import { FORMATS, type Format } from './input-format.ts';
-import { DATE_ORDERS, isTtlUnit } from './row-expiry.ts';
+import { DATE_ORDERS, isTtlUnit, TTL_UNITS } from './row-expiry.ts';
 import type { MappingOptions } from './row-mapping.ts';
+import { TimeZone } from './time-zone.ts';
 
 export interface ImportFlags extends ConnectionFlags, MappingOptions {
   readonly bucket?: string;
@@ -15,6 +15,7 @@ export interface ImportFlags extends ConnectionFlags, MappingOptions {
   /** How to handle a key that already has a value. Defaults to the bucket's `blind_write` setting. */
   readonly existing?: 'overwrite' | 'keep';
   readonly ttl?: string;
+  readonly leases?: 'skip' | 'drop';
   readonly rowsFrom?: string;
   readonly delimiter?: string;
   readonly header: boolean;
@@ -76,12 +77,22 @@ export function rowOptionGroups(): Record<string, readonly Option[]> {
       ),
       new Option(
         '--ttl-field <name>',
-        'field that holds the remaining lifetime, normally in seconds',
+        'field that holds the remaining lifetime, in the unit of --expiry-format',
       ).conflicts('expiryField'),
       new Option(
         '--expiry-format <format>',
         'unit of --ttl-field, or order of the dates in --expiry-field',
       ).choices([...TTL_UNITS, ...DATE_ORDERS]),
+      new Option(
+        '--time-zone <zone>',
+        'zone of the times in --expiry-field that have none, such as UTC, +01:00 or Europe/Berlin',
+      ).argParser(parseTimeZone),
+      new Option('--zero-ttl <meaning>', 'meaning of 0 in --ttl-field').choices(['expired', 'never']),
+      new Option('--ignore-expiry', 'treat fields with names such as "ttl" or "expiresAt" as ordinary data'),
+      new Option(
+        '--leases <action>',
+        'etcd and Consul: skip the keys that have a lease or a session, or drop the lease and import the key',
+      ).choices(['skip', 'drop']),
       new Option(
         '--ttl <duration>',
         "expire the values after this long, unless a row has its own expiry (default: the bucket's setting)",
@@ -90,8 +101,13 @@ export function rowOptionGroups(): Record<string, readonly Option[]> {
   };
 }
 
-/** Throws UsageError if `--expiry-format` would have no effect. */
-export function checkExpiryFormat({ expiryFormat, expiryField, ttlField }: ImportFlags): void {
+/** Throws UsageError if an option would have no effect. */
+export function checkExpiryOptions(flags: ImportFlags): void {
+  const { expiryFormat, expiryField, ttlField, timeZone, zeroTtl } = flags;
+  if (timeZone !== undefined && expiryField === undefined)
+    throw new UsageError('--time-zone describes dates, so it needs --expiry-field NAME');
+  if (zeroTtl !== undefined && ttlField === undefined)
+    throw new UsageError('--zero-ttl describes a TTL, so it needs --ttl-field NAME');
   if (expiryFormat === undefined) return;
   if (isTtlUnit(expiryFormat) && ttlField === undefined)
     throw new UsageError(
@@ -119,6 +135,16 @@ function parseDelimiter(text: string): string {
   if (!/^[^"\r\n]$/.test(delimiter))
     throw new InvalidArgumentError('It must be one character other than a quote or a line break, or "tab".');
   return delimiter;
+}
+
+function parseTimeZone(name: string): string {
+  try {
+    // Abbreviations are ambiguous. Intl takes BST for Bangladesh, for example.
+    if (/^(UTC|GMT)$|^[+-]|\//i.test(name) && new TimeZone(name)) return name;
+  } catch (error) {
+    if (!(error instanceof RangeError)) throw error;
+  }
+  throw new InvalidArgumentError('Use UTC, an offset such as +01:00, or a name such as Europe/Berlin.');
 }
 
 export function parseEncoding(name: string): string {

@@ -17,6 +17,8 @@ export interface Row {
   readonly name?: string;
   /** True for CSV, where all rows have the same fields, and a number is a string. */
   readonly isTabular?: boolean;
+  /** True if the key has an etcd lease or a Consul session, whose end can't be imported. */
+  readonly isLeased?: boolean;
   fieldNames(): readonly string[];
   field(name: string): Field | undefined;
   whole(): Field;
@@ -37,6 +39,9 @@ export type Note = (text: string) => void;
 /** The maximum row length in characters. It stops a missing quote or bracket from pulling the whole file into memory. */
 export const rowLengthMax: number = 16 * 1024 * 1024;
 
+/** Spreadsheets and awk show a large number with at most six digits. */
+export const roundedNumber: RegExp = /^-?\d([.,]\d{1,5})?E\+(09|[1-9]\d)$/i;
+
 /** Finds a field name. An exact match wins over one that differs in case or surrounding spaces. */
 export function findName(names: readonly string[], wanted: string): string | undefined {
   if (names.includes(wanted)) return wanted;
@@ -52,4 +57,15 @@ export function rowsText(count: number): string {
 export function namesText(names: readonly string[]): string {
   const shown = names.slice(0, 12).map((name) => JSON.stringify(name.slice(0, 40)));
   return [...shown, ...(names.length > shown.length ? ['...'] : [])].join(', ');
+}
+
+/** Makes the current row a bad row. */
+export class RowError extends Error {}
+
+export function duplicateField(name: string): RowError {
+  return new RowError(`the field ${namesText([name])} appears twice with different values. Keep only one`);
+}
+
+export function invalidField(name: string, text: string, reason: string): RowError {
+  return new RowError(`the field ${namesText([name])} holds ${namesText([text])}, which ${reason}`);
 }

@@ -1,15 +1,12 @@
-/** Detects duplicate keys using a fixed amount of memory. Duplicates usually mean that the user chose the wrong key column. */
+/** Detects duplicate keys, which usually mean that the user chose the wrong key column. */
 
-const slots = 2 ** 21;
-/** The maximum number of keys to remember. Later keys are still checked against the remembered ones. */
-export const SEEN_KEYS_MAX = 1_500_000;
+const slotsMin = 2 ** 16;
+/** The maximum number of keys to remember, which take 512 MiB. Later keys are still checked against the remembered ones. */
+export const SEEN_KEYS_MAX = 50_000_000;
 
-/**
- * A hash table of 64-bit fingerprints with linear probing. It takes 16 MiB. It is used only for reporting, so collisions are
- * harmless.
- */
+/** A hash table of 64-bit fingerprints with linear probing. It is used only for reporting, so collisions are harmless. */
 export class SeenKeys {
-  readonly #table = new Int32Array(2 * slots);
+  #table = new Int32Array(2 * slotsMin);
   #size = 0;
 
   get isFull(): boolean {
@@ -29,15 +26,34 @@ export class SeenKeys {
     }
     // Zero marks an empty slot.
     second ||= 1;
+    const at = this.#placeOf(first, second);
+    if (this.#table[at + 1] !== 0) return true;
+    if (this.isFull) return false;
+    this.#store(at, first, second);
+    if (++this.#size > (0.75 * this.#table.length) / 2) this.#grow();
+    return false;
+  }
+
+  /** Returns the index of the fingerprint, or of the empty slot where it belongs. */
+  #placeOf(first: number, second: number): number {
     const table = this.#table;
-    for (let slot = first & (slots - 1); ; slot = (slot + 1) & (slots - 1)) {
-      if (table[2 * slot] === first && table[2 * slot + 1] === second) return true;
-      if (table[2 * slot + 1] !== 0) continue;
-      if (this.isFull) return false;
-      table[2 * slot] = first;
-      table[2 * slot + 1] = second;
-      this.#size++;
-      return false;
+    const mask = table.length - 1;
+    let at = (first << 1) & mask;
+    while (table[at + 1] !== 0 && (table[at] !== first || table[at + 1] !== second)) at = (at + 2) & mask;
+    return at;
+  }
+
+  #store(at: number, first: number, second: number): void {
+    this.#table[at] = first;
+    this.#table[at + 1] = second;
+  }
+
+  #grow(): void {
+    const old = this.#table;
+    this.#table = new Int32Array(2 * old.length);
+    for (let at = 0; at < old.length; at += 2) {
+      const [first, second] = [old[at] as number, old[at + 1] as number];
+      if (second !== 0) this.#store(this.#placeOf(first, second), first, second);
     }
   }
 }

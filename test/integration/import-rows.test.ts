@@ -47,16 +47,21 @@ test.each(['default', 'last', 'exact'])(
 );
 
 test.each(['default', 'last', 'exact'])(
-  'following the warning makes the rows of bucket %s expire',
+  'following the advice makes the rows of bucket %s expire, and an expired row erases nothing',
   async (bucket) => {
     const end = Math.round(Date.now() / 1000) + 3600;
-    const input = `key,value,ttl\ns/live,1,${end}\ns/ended,2,${end - 86_400}\ns/permanent,3,\n`;
+    const input = `key,value,ttl\ns/live,1,${end}\ns/ended,2,${end - 86_400}\ns/permanent,3,\ns/kept,5,${end - 86_400}\n`;
+    await run(`put -b ${bucket} s/kept 6`);
     const [option] = /--expiry-field \w+/.exec((await run(`import -b ${bucket}`, input)).err) ?? [];
     expect((await run(`import -b ${bucket} ${option}`, input)).code).toBe(0);
-    await run(`import -b ${bucket} --ttl-field ttl --ttl 1h`, 'key,value,ttl\ns/week,4,604800\n');
+    await run(
+      `import -b ${bucket} --ttl-field ttl --expiry-format seconds --ttl 1h`,
+      'key,value,ttl\ns/week,4,604800\n',
+    );
     expect((await run(`get -b ${bucket} s/ended`)).code).toBe(4);
     const rows = (await exported(`-b ${bucket} --prefix s/ --format jsonl`)).map((line) => JSON.parse(line));
     expect(rows.map(({ key, expireTime }) => [key, expireTime && Date.parse(expireTime) / 1000])).toEqual([
+      ['s/kept', undefined],
       ['s/live', end],
       ['s/permanent', undefined],
       ['s/week', expect.closeTo(end + 604_800, -5)],

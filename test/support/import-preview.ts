@@ -8,6 +8,7 @@ import { decodeText } from '../../src/toolkit/output/bytes-text.ts';
 export type Options = MappingOptions &
   Partial<ReadOptions> & {
     readonly format?: Format;
+    readonly leases?: 'skip' | 'drop';
     readonly encoding?: string;
     readonly chunkBytes?: number;
   };
@@ -34,6 +35,7 @@ export async function read(
     format: options.format,
     read: { ...defaults, keyNames: keyNamesOf(options), ...options },
     mapping: options,
+    leases: options.leases,
     valueBytesMax: 200,
     skip: 0,
     nowMs: Date.UTC(2027, 0),
