@@ -38,9 +38,7 @@ export type RewindStep =
   | { readonly kind: 'impossible' }
   /** The saved value may have expired. Writing it would then erase the live value. */
   | { readonly kind: 'undated' }
-  | { readonly kind: 'deleted' }
-  /** `deletesFirst` is true if either state is a CRDT, which no put or update can replace. */
-  | { readonly kind: 'created' | 'replaced'; readonly deletesFirst: boolean };
+  | { readonly kind: 'created' | 'replaced' | 'deleted' };
 
 export function decideRewind(saved: KeyState, live: KeyState, rules: RewindRules): RewindStep {
   if (isSameState(saved, live)) return { kind: 'unchanged' };
@@ -50,8 +48,7 @@ export function decideRewind(saved: KeyState, live: KeyState, rules: RewindRules
   if (wasAbsent) return { kind: 'deleted' };
   if (saved.hasTtl && !rules.isTimeKnown) return { kind: 'undated' };
   if (hasCrdt(saved) && saved.contents.length > 1) return { kind: 'impossible' };
-  if (isAbsent) return { kind: 'created', deletesFirst: false };
-  return { kind: 'replaced', deletesFirst: hasCrdt(saved) || hasCrdt(live) };
+  return { kind: isAbsent ? 'created' : 'replaced' };
 }
 
 /** Equal siblings count once, because a retried write can leave a duplicate. */

@@ -1,4 +1,4 @@
-/** Predicts whether the cluster would reject a saved value, so that a rewind doesn't delete a key that it can't write back. */
+/** Predicts whether the cluster would reject a saved value, so that a dry run reports it even without the permission to write. */
 
 import { liveSizeOf } from '../../core/crdt/fields.ts';
 import type { TypedState } from '../../core/crdt/typed-state.ts';

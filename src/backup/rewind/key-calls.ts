@@ -14,19 +14,16 @@ import {
   type ScanRequest,
   type ScanResponse,
 } from '../../gen/kindred/v1/kv.ts';
-import type { WriteOptions } from '../../gen/kindred/v1/types.ts';
+import { WriteOptions } from '../../gen/kindred/v1/types.ts';
 import type { RequestOf, ResponseOf } from '../../key-value/operation-messages.ts';
 import type { ClusterClient } from '../../toolkit/client/client.ts';
 import { CallFailure, itemFailure } from '../../toolkit/client/failure.ts';
 import { resumedScan } from '../../toolkit/client/resumed-stream.ts';
 import { isTransientFailure, RetryBudget } from '../retry-budget.ts';
 
-type Write = 'put' | 'delete' | 'update' | 'touch';
-
 /** Each method throws CallFailure. */
 export interface KeyCalls {
   get(request: RequestOf<'get'>): Promise<ResponseOf<'get'>>;
-  write<Name extends Write>(name: Name, request: RequestOf<Name>): Promise<ResponseOf<Name>>;
   rewind(request: RewindRequest): Promise<unknown>;
   batchGet(request: BatchGetRequest): AsyncIterable<BatchGetResponse>;
   scan(request: ScanRequest): AsyncIterable<ScanResponse>;
@@ -42,12 +39,8 @@ export function clusterCalls(client: ClusterClient, stop: AbortSignal): KeyCalls
   const service = KeyValueServiceDefinition;
   return {
     get: (request) => retried(() => client.query(service, 'get', request), stop),
-    write: (name, request) =>
-      retriedWrite(request, (one) => client.mutate(service, name, one as never) as Promise<never>, stop),
     rewind: (request) =>
-      request.dryRun
-        ? retried(() => rewind(client, request), stop)
-        : retriedWrite(request, (one) => rewind(client, one), stop),
+      request.dryRun ? retried(() => rewind(client, request), stop) : retriedWrite(client, request, stop),
     batchGet(request) {
       const [endpoint] = client.candidates();
       const options = { stop, silentMsMax: batchSilentMsMax };
@@ -97,13 +90,13 @@ async function rewindInPieces(
   if (status !== undefined) throw itemFailure(status, endpoint);
 }
 
-function retriedWrite<Request extends { readonly options: WriteOptions | undefined }, Response>(
-  request: Request,
-  send: (request: Request) => Promise<Response>,
-  stop: AbortSignal,
-): Promise<Response> {
+function retriedWrite(client: ClusterClient, request: RewindRequest, stop: AbortSignal): Promise<void> {
   const requestId = randomBytes(16);
-  return retried((retry) => send({ ...request, options: { ...request.options, requestId, retry } }), stop);
+  return retried(
+    (retry) =>
+      rewind(client, { ...request, options: WriteOptions.create({ ...request.options, requestId, retry }) }),
+    stop,
+  );
 }
 
 async function retried<Response>(

@@ -14,8 +14,7 @@ import { exportedVersions } from '../../transfer/exported-record.ts';
 import { decideRewind, isSameState, type RewindRules, type RewindStep } from '../core/rewind-step.ts';
 import { exceededLimit, type LiveLimits } from './exceeded-limit.ts';
 import { isRace, type KeyCalls } from './key-calls.ts';
-import { crdtChangesOf, liveStateOf, savedStateOf, type VisibleState } from './key-state.ts';
-import { StepwiseRewind } from './stepwise-rewind.ts';
+import { crdtChangesOf, liveStateOf, savedStateOf } from './key-state.ts';
 
 export interface SavedKey {
   readonly key: Key;
@@ -50,14 +49,11 @@ const problems = {
 
 export class KeyRewind {
   readonly readOptions: ReadOptions;
-  /** The number of keys that take several writes, and don't get the saved history. */
-  stepwise = 0;
-  /** The first error that named a permission that a single write would have needed. */
+  /** In a dry run, the first error that named a missing permission. */
   denial: string | undefined;
   readonly #calls: KeyCalls;
   readonly #options: KeyRewindOptions & Pick<RewindRules, 'isLinearizable'>;
   readonly #writeOptions: WriteOptions;
-  readonly #steps: StepwiseRewind;
 
   constructor(calls: KeyCalls, options: KeyRewindOptions) {
     const isLinearizable = options.bucket.conflictPolicy === ConflictPolicy.CONFLICT_POLICY_LINEARIZABLE;
@@ -67,8 +63,6 @@ export class KeyRewind {
     this.#options = { ...options, isLinearizable };
     this.readOptions = ReadOptions.create({ strength });
     this.#writeOptions = WriteOptions.create({ strength });
-    const levels = { readOptions: this.readOptions, writeOptions: this.#writeOptions };
-    this.#steps = new StepwiseRewind(calls, { ...this.#options, ...levels });
   }
 
   decide(
@@ -95,12 +89,10 @@ export class KeyRewind {
       const saved = savedStateOf(record, nowMicros);
       const problem = exceededLimit(saved.versions, record?.state, this.#options);
       if (problem !== undefined) return { kind: 'failed', problem };
-      const mismatch = await this.#write(one, step, { saved, live, nowMicros }).catch(
-        (error: CallFailure) => {
-          if (!isRace(error)) throw error;
-          return error.reason === 'TYPE_MISMATCH' ? error.message : undefined;
-        },
-      );
+      const mismatch = await this.#write(one, step, { live, nowMicros }).catch((error: CallFailure) => {
+        if (!isRace(error)) throw error;
+        return error.reason === 'TYPE_MISMATCH' ? error.message : undefined;
+      });
       if (this.#options.dryRun && mismatch === undefined) return { kind: step.kind };
       const after = liveStateOf((await read()).versions);
       if (isSameState(saved, after)) return { kind: step.kind };
@@ -119,7 +111,7 @@ export class KeyRewind {
   async #write(
     { key, record }: SavedKey,
     step: Write,
-    { saved, live, nowMicros }: { saved: VisibleState; live: GetResponse; nowMicros: number | undefined },
+    { live, nowMicros }: { live: GetResponse; nowMicros: number | undefined },
   ): Promise<void> {
     const { dryRun, missingOnly, isLinearizable } = this.#options;
     const counts = crdtChangesOf(live.versions).filter(
@@ -137,21 +129,9 @@ export class KeyRewind {
         options: this.#writeOptions,
       });
     } catch (error) {
-      if (!(error instanceof CallFailure) || error.outcome === 'unknown') throw error;
-      // Ordinary writes may need fewer permissions. A put, for example, doesn't need `delete`.
-      if (error.code !== 'PERMISSION_DENIED') throw error;
+      // A dry run needs only the permission to read.
+      if (!dryRun || !(error instanceof CallFailure) || error.code !== 'PERMISSION_DENIED') throw error;
       this.denial ??= error.message;
-      if (step.kind !== 'deleted') this.stepwise++;
-      if (dryRun) return;
-      // Without the time, only values that never expire are written.
-      await this.#steps.write({
-        key,
-        versions: saved.versions,
-        state: record?.state,
-        live,
-        deletesFirst: step.kind !== 'deleted' && step.deletesFirst,
-        nowMicros: nowMicros ?? 0,
-      });
     }
   }
 }

@@ -76,11 +76,6 @@ export class RewindRun {
     this.#keys = new KeyRewind(calls, options);
   }
 
-  /** See `KeyRewind.stepwise`. */
-  get stepwise(): number {
-    return this.#keys.stepwise;
-  }
-
   /** See `KeyRewind.denial`. */
   get denial(): string | undefined {
     return this.#keys.denial;

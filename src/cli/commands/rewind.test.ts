@@ -201,7 +201,7 @@ test('a key that does not fit in one request is still rewound in a single write'
   await succeed('bucket delete large --confirm large');
 });
 
-test('a token can rewind what it could write with ordinary calls, and nothing more', async () => {
+test('a rewind needs the permissions to write and to delete, and a dry run needs neither', async () => {
   const guarded = await startLocalNodes(1, { cluster: { partitions: 8 } });
   onTestFinished(() => guarded.stop());
   const run = (line: string) => runCommandLine(guarded.node('n1').address, line.split(' '));
@@ -214,6 +214,7 @@ test('a token can rewind what it could write with ordinary calls, and nothing mo
     return `--token ${(await run(`token create ${name}`)).out.trim()}`;
   };
   const [reader, writer] = [await tokenOf('reader', 'read'), await tokenOf('writer', 'read,write')];
+  const editor = await tokenOf('editor', 'read,write,delete');
   const cleaner = await tokenOf('cleaner', 'read,delete');
   expect((await run(`access mode enforce ${await tokenOf('boss', 'administer')}`)).code).toBe(0);
 
@@ -223,7 +224,7 @@ test('a token can rewind what it could write with ordinary calls, and nothing mo
     err: expect.stringContaining('write:default'),
   });
   expect((await run(`rewind ${saved} --only k --confirm default ${reader}`)).code).toBe(1);
-  expect((await run(`rewind ${saved} --only k --confirm default ${writer}`)).code).toBe(0);
+  expect((await run(`rewind ${saved} --only k --confirm default ${editor}`)).code).toBe(0);
   expect((await run(`get k ${reader}`)).out.trim()).toBe('good');
   expect(await run(`rewind ${saved} --only n --confirm default ${writer}`)).toMatchObject({
     code: 1,

@@ -134,20 +134,15 @@ async function rewind(run: CommandRun<RewindFlags>, directory: string | undefine
   return signal.aborted || failed > 0 ? CLIENT_EXIT.failed : CLIENT_EXIT.ok;
 }
 
-function closingNotes(
-  { totals, needingRoom, stepwise, denial }: RewindRun,
-  restore: string,
-): readonly string[] {
+function closingNotes({ totals, needingRoom, denial }: RewindRun, restore: string): readonly string[] {
   const keys = (count: number): string => `${grouped(count)} ${count === 1 ? 'key' : 'keys'}`;
   const room = `the bucket or a disk is full, so ${keys(needingRoom)} can be written only if the deletions free enough space. A key that doesn't fit keeps its live value`;
-  const denied = `${denial}. Without that permission, a dry run doesn't check quotas or disks, and a rewind uses ordinary writes, which need the permissions write and, to remove a key or replace a CRDT, delete`;
-  const steps = `${keys(stepwise)} can't be rewound in a single write, which requires that permission. A failure can leave such a key incomplete, and a later restore can double its counters or give it siblings. Rewind it again in that case`;
+  const denied = `${denial}. The rewind needs that permission, and without it, a dry run doesn't check quotas or disks`;
   const skipped = `to bring back a skipped key that isn't a lock, copy its value from a restored bucket: ${restore} --into NAME`;
   return [
     ...(totals.skipped > 0 ? [skipped] : []),
     ...(needingRoom > 0 ? [room] : []),
     ...(denial === undefined ? [] : [denied]),
-    ...(stepwise > 0 ? [steps] : []),
   ];
 }
 

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'vitest';
 import type { Change } from '../../../src/gen/kindred/v1/kv.ts';
-import { bothWays, count, policies, start } from './harness/rewound-bucket.ts';
+import { count, policies, start } from './harness/rewound-bucket.ts';
 
 const flag = (value: boolean): Change => ({ path: [], change: { $case: 'flag', value } });
 
@@ -15,8 +15,8 @@ test.for(policies)('disabling an absent flag leaves the TTL to the next update u
   expect(await store.contents()).toEqual({});
 });
 
-test.for(bothWays)('a rewind restores empty values under %s %s', async ([policy, way]) => {
-  const store = await start(policy, { isStepwise: way === 'in steps' });
+test.for(policies)('a rewind restores empty values under %s', async (policy) => {
+  const store = await start(policy);
   await store.update('off', [flag(true), flag(false)]);
   await store.update('zero', [count(1), count(-1)]);
   const saved = await store.contents();

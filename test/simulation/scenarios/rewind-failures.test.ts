@@ -1,7 +1,7 @@
 /** A rewind that is killed, retried or short of room leaves no key worse off. */
 
 import { expect, test } from 'vitest';
-import { increment, names, textOf } from './harness/requests.ts';
+import { names, textOf } from './harness/requests.ts';
 import {
   type BeforeWrite,
   count,
@@ -12,28 +12,6 @@ import {
   slow,
   start,
 } from './harness/rewound-bucket.ts';
-
-test.for(policies)(
-  '%s, in steps: a rewind that is killed after any write finishes when it is rerun',
-  slow,
-  async (policy) => {
-    const store = await start(policy, { isStepwise: true });
-    await fill(store, policy);
-    const good = await store.contents();
-    for (const name of Object.keys(good)) {
-      for (let writesMax = 1, wasKilled = true; wasKilled; writesMax++) {
-        // Swap the type, which takes the most steps to undo.
-        await store.remove(name);
-        if (good[name]?.[0]?.includes('merged')) await store.put(name, 'bad');
-        else await store.update(name, increment());
-        const kill: BeforeWrite = (number) => (number < writesMax ? undefined : Promise.reject('killed'));
-        wasKilled = (await store.rewind(only(name), kill).catch((error) => error)) === 'killed';
-        await store.rewind(only(name));
-        expect(await store.contents(), `${name} after ${writesMax} writes`).toEqual(good);
-      }
-    }
-  },
-);
 
 test.for(policies)(
   '%s: a key takes one write, so a kill leaves either its live value or its saved one',
@@ -69,21 +47,8 @@ test.for(policies)('%s: a retried rewind is applied once', slow, async (policy) 
   expect(await store.contents()).toEqual(good);
 });
 
-test('in steps, a rewind stops after the first key that it has deleted and cannot write back', async () => {
-  const store = await start('siblings', { isStepwise: true });
-  const counters = names(5);
-  for (const name of counters) await store.update(name, [count(5)]);
-  await store.backUp();
-  for (const name of counters) await store.update(name, [count(1)]);
-  await store.setQuota(1);
-  await expect(store.rewind()).rejects.toThrow(
-    /storage quota.*The key "k\d" may now be absent or incomplete/,
-  );
-  expect(Object.keys(await store.contents())).toHaveLength(4);
-});
-
-test('in steps, a caller that may delete but not write keeps the live counter', async () => {
-  const store = await start('siblings', { isStepwise: true, mayOnlyDelete: true });
+test('a caller that may not rewind a key in one write leaves it as it is', async () => {
+  const store = await start('siblings', { isDenied: true });
   await store.update('counter', [count(5)]);
   await store.backUp();
   await store.update('counter', [count(1)]);

@@ -3,32 +3,18 @@
 import { expect, test } from 'vitest';
 import { ErrorReason, ItemStatus } from '../../../src/gen/kindred/v1/types.ts';
 import { itemFailure } from '../../../src/toolkit/client/failure.ts';
-import { increment, names, textOf } from './harness/requests.ts';
-import {
-  assign,
-  type BeforeWrite,
-  bothWays,
-  count,
-  only,
-  policies,
-  slow,
-  start,
-} from './harness/rewound-bucket.ts';
+import { names, textOf } from './harness/requests.ts';
+import { assign, count, only, policies, slow, start } from './harness/rewound-bucket.ts';
 import { shortGrace } from './harness/settings.ts';
 
-test.for(bothWays)('%s, %s: a put that races with a rewind survives', slow, async ([policy, way]) => {
-  const isStepwise = way === 'in steps';
-  const store = await start(policy, { isStepwise });
-  const cases = ['overwritten', 'deleted', 'new', ...(isStepwise ? ['now-crdt'] : [])];
-  for (const name of ['overwritten', 'deleted', 'now-crdt']) await store.put(name, 'good');
+test.for(policies)('%s: a put that races with a rewind survives', slow, async (policy) => {
+  const store = await start(policy);
+  for (const name of ['overwritten', 'deleted']) await store.put(name, 'good');
   await store.backUp();
-  for (const name of ['deleted', 'now-crdt']) await store.remove(name);
+  await store.remove('deleted');
   for (const name of ['overwritten', 'new']) await store.put(name, 'bad');
-  await store.update('now-crdt', increment());
-  for (const name of cases) {
-    // A CRDT accepts no put until the rewind has deleted it.
-    const race: BeforeWrite = (number) =>
-      number === (name === 'now-crdt' ? 1 : 0) ? store.put(name, 'racing') : undefined;
+  for (const name of ['overwritten', 'deleted', 'new']) {
+    const race = () => store.put(name, 'racing');
     expect(await store.rewind({ ...only(name), deleteNew: true }, race), name).toEqual({ raced: 1 });
     const hasSibling = policy === 'siblings' && name !== 'new';
     expect(await store.get(name), name).toEqual(hasSibling ? ['good', 'racing'] : ['racing']);
@@ -54,47 +40,6 @@ test.for(policies)('%s: changes that race with the rewind of a map survive', asy
     policy === 'linearizable' ? [106, 107, 102] : [6, 7, 2],
   );
 });
-
-test.for(policies)(
-  '%s, in steps: an increment that races with the rewind of a counter is counted',
-  slow,
-  async (policy) => {
-    const store = await start(policy, { isStepwise: true });
-    for (const name of ['0', '1']) await store.update(name, [count(5)]);
-    await store.backUp();
-    for (const step of [0, 1]) {
-      await store.update(`${step}`, [count(100)]);
-      const race: BeforeWrite = (number) =>
-        number === step ? store.update(`${step}`, increment()) : undefined;
-      expect(await store.rewind(only(`${step}`), race)).toEqual({ raced: 1 });
-    }
-    // In a linearizable bucket, the first increment makes the conditional deletion fail.
-    expect([await store.get('0'), await store.get('1')]).toEqual([
-      [policy === 'linearizable' ? '106' : '6'],
-      ['6'],
-    ]);
-  },
-);
-
-test.for([
-  ['siblings', 0],
-  ['linearizable', 1],
-] as const)(
-  '%s, in steps: a register keeps an assignment that races with write %i',
-  slow,
-  async ([policy, step]) => {
-    const store = await start(policy, { isStepwise: true });
-    await store.update('map', [assign('ann', 'name'), count(5, 'visits')]);
-    await store.backUp();
-    await store.update('map', [assign('bad', 'name'), count(100, 'visits')]);
-    await store.rewind({}, (number) =>
-      number === step ? store.update('map', [assign('racing', 'name')]) : undefined,
-    );
-    const [version] = (await store.read('map')).versions;
-    const { name, visits } = version?.body?.$case === 'merged' ? version.body.value.fields : {};
-    expect([textOf(name?.assign?.data), visits?.count]).toEqual(['racing', '5']);
-  },
-);
 
 test('a rewind does not revive a tombstone that only some replicas have collected', slow, async () => {
   const store = await start('siblings', { settings: shortGrace });

@@ -1,16 +1,16 @@
-/** A rewind puts back keys of every kind, in one write or in steps, and a later restore changes nothing. */
+/** A rewind puts back keys of every kind, and a later restore changes nothing. */
 
 import { expect, test } from 'vitest';
 import { names, ttl } from './harness/requests.ts';
-import { bothWays, count, damage, fill, members, policies, slow, start } from './harness/rewound-bucket.ts';
+import { count, damage, fill, members, policies, slow, start } from './harness/rewound-bucket.ts';
 import { shortGrace } from './harness/settings.ts';
 
-test.for(bothWays)(
-  '%s, %s: a rewind puts every kind of key back, and a second one writes nothing',
+test.for(policies)(
+  '%s: a rewind puts every kind of key back, and a second one writes nothing',
   slow,
-  async ([policy, way]) => {
+  async (policy) => {
     // With five nodes, many writes are forwarded.
-    const store = await start(policy, { nodes: 5, isStepwise: way === 'in steps' });
+    const store = await start(policy, { nodes: 5 });
     await fill(store, policy);
     const good = await store.contents();
     await damage(store, policy);

@@ -35,10 +35,8 @@ export type BeforeWrite = (number: number) => Promise<unknown> | undefined;
 
 interface Setup extends ClusterOptions {
   readonly ttlMs?: number;
-  /** Denies the Rewind RPC, so that a rewind uses ordinary writes. */
-  readonly isStepwise?: boolean;
-  /** Denies a rewind every ordinary write except a delete. */
-  readonly mayOnlyDelete?: boolean;
+  /** Denies the Rewind RPC. */
+  readonly isDenied?: boolean;
 }
 
 interface Store {
@@ -61,18 +59,11 @@ interface Store {
 }
 
 export const slow = { tags: 'slow' } as const;
-export const bothWays: readonly (readonly [Policy, 'in one write' | 'in steps'])[] = policies.flatMap(
-  (policy) =>
-    [
-      [policy, 'in one write'],
-      [policy, 'in steps'],
-    ] as const,
-);
 
 /** Starts a cluster with the bucket `b`. The rewind goes through n1, and other clients go through n2. */
 export async function start(
   policy: Policy,
-  { ttlMs, isStepwise = false, mayOnlyDelete = false, ...setup }: Setup = {},
+  { ttlMs, isDenied = false, ...setup }: Setup = {},
 ): Promise<Store> {
   const cluster = await SimulatedCluster.start({
     buckets: [{ name: 'b', conflict_policy: policy, ttl_ms: ttlMs }],
@@ -130,14 +121,8 @@ export async function start(
       let writes = 0;
       const calls: KeyCalls = {
         get: (request) => keyValue.get(request).catch(failed),
-        async write(name, request) {
-          if (mayOnlyDelete && name !== 'delete') throw itemFailure(ItemStatus.create({ code: 7 }), 'n1');
-          const isProbe = 'changes' in request && request.changes.length === 0;
-          if (!isProbe) await beforeWrite?.(writes++);
-          return await (keyValue[name](request as never) as unknown as Promise<never>).catch(failed);
-        },
         async rewind(request) {
-          if (isStepwise) throw itemFailure(ItemStatus.create({ code: 7 }), 'n1');
+          if (isDenied) throw itemFailure(ItemStatus.create({ code: 7 }), 'n1');
           await beforeWrite?.(writes++);
           await exports.rewind(request).catch(failed);
         },
