@@ -19,12 +19,25 @@ export async function readAwsProfile(environment: Terminal['environment']): Prom
   });
   // The SDK skips the sections of the configuration file whose names have other characters.
   const isRead = name in configFile || (name in credentialsFile && /^[\w@+.%:/-]+$/.test(name));
-  const hasEndpoint = environment['AWS_ENDPOINT_URL_S3'] || environment['AWS_ENDPOINT_URL'];
-  if (name !== 'default' && !isRead && !hasEndpoint)
+  if (name !== 'default' && !isRead && configuredEndpoint(environment, {}).variable === undefined)
     throw new UsageError(
       `cannot read the profile ${JSON.stringify(name)} in AWS_PROFILE, which may name the S3 server. Check that the profile exists, ` +
         'and that its name has only ASCII letters, digits, hyphens and underscores',
     );
   const profile = { ...credentialsFile[name], ...configFile[name] };
   return { ...profile, ...configFile[`services.${profile['services']}`] };
+}
+
+/** Returns the URL of a server other than Amazon S3, if any, and the variable that holds it, unless the profile does. */
+export function configuredEndpoint(
+  environment: Terminal['environment'],
+  profile: AwsProfile,
+): { readonly endpoint?: string | undefined; readonly variable?: string } {
+  const ignore =
+    environment['AWS_IGNORE_CONFIGURED_ENDPOINT_URLS'] || profile['ignore_configured_endpoint_urls'];
+  if (ignore?.toLowerCase() === 'true') return {};
+  const variable = ['AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL'].find((name) => environment[name]);
+  return variable === undefined
+    ? { endpoint: profile['s3.endpoint_url'] ?? profile['endpoint_url'] }
+    : { endpoint: environment[variable], variable };
 }

@@ -75,6 +75,12 @@ test.each([
   [{ AWS_PROFILE: 'garage' }, 'https://garage.example.com', 'garage', true],
   [{ AWS_PROFILE: 'garage', AWS_REGION: 'auto' }, 'https://garage.example.com', 'auto', true],
   [{ AWS_PROFILE: 'garage', AWS_IGNORE_CONFIGURED_ENDPOINT_URLS: 'true' }, undefined, 'garage', undefined],
+  [
+    { AWS_ENDPOINT_URL: 'http://minio', AWS_IGNORE_CONFIGURED_ENDPOINT_URLS: 'true' },
+    undefined,
+    'eu-west-1',
+    undefined,
+  ],
   [{ AWS_PROFILE: 'nested' }, 'https://s3.example.com', 'nested', false],
   [{ AWS_PROFILE: 'nested', AWS_ENDPOINT_URL: 'http://minio' }, 'http://minio', 'us-east-1', true],
 ])('chooses the server with a profile and %o', async (variables, ...expected) => {
@@ -224,9 +230,10 @@ test.each([
 test.each([
   ['socks5://ann:hunter2@proxy', '24.5.0', 'it is not a URL such as http://proxy.example.com:3128'],
   ['http://proxy', '22.18.0', 'proxies require Node.js 22.21, 24.5 or later'],
-])('says that it ignores the proxy %s on Node.js %s', (https_proxy, version, reason) => {
-  const notes: string[] = [];
+])('does not bypass the proxy %s on Node.js %s', (https_proxy, version, reason) => {
   const server = new URL('https://s3.example.com');
-  expect(proxySettings({ https_proxy }, server, (text) => notes.push(text), version)).toEqual({});
-  expect(notes).toEqual([`https_proxy is ignored, because ${reason}`]);
+  expect(() => proxySettings({ https_proxy }, server, version)).toThrow(
+    `https_proxy can't be used, because ${reason}. To connect directly, unset it, or add s3.example.com to no_proxy`,
+  );
+  expect(proxySettings({ https_proxy, no_proxy: 's3.example.com' }, server, version)).toEqual({});
 });

@@ -8,7 +8,7 @@ import { readTextFile } from '../../config/text-file.ts';
 import { certificatesIn, normalizePem } from '../../tls/pem.ts';
 import { expandHome } from '../../toolkit/home-path.ts';
 import { type Terminal, UsageError } from '../../toolkit/output/terminal.ts';
-import type { AwsProfile } from './aws-profile.ts';
+import { type AwsProfile, configuredEndpoint } from './aws-profile.ts';
 import { proxySettings } from './s3-proxy.ts';
 
 export interface S3Connection {
@@ -30,8 +30,7 @@ export function s3Connection(
   bucket: string,
   note: (text: string) => void,
 ): S3Connection {
-  const variable = ['AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL'].find((name) => environment[name]);
-  const endpoint = variable === undefined ? endpointOf(profile, environment) : environment[variable];
+  const { variable, endpoint } = configuredEndpoint(environment, profile);
   const isFromProfile = variable === undefined && endpoint !== undefined;
   const setting = isFromProfile ? "the AWS profile's endpoint_url" : (variable ?? 'AWS_ENDPOINT_URL');
   if (endpoint !== undefined && !(/^https?:\/\//.test(endpoint) && URL.canParse(endpoint)))
@@ -44,7 +43,7 @@ export function s3Connection(
   const forcePathStyle = !(isFromProfile && profile['s3.addressing_style'] === 'virtual');
   const url = new URL(endpoint ?? 'https://s3.amazonaws.com');
   if (endpoint === undefined) url.hostname = `${bucket}.s3.${region}.amazonaws.com`;
-  const { proxyEnv, proxy } = proxySettings(environment, url, note);
+  const { proxyEnv, proxy } = proxySettings(environment, url);
   const secureContext = trustedAuthorities(environment, profile, note);
   const options = { keepAlive: true, timeout: silenceMsMax, proxyEnv };
   // Pass agents instead of their options, because the SDK ignores the options for large uploads.
@@ -62,12 +61,6 @@ export function s3Connection(
     source: `${setting} and AWS_REGION`,
     proxy,
   };
-}
-
-function endpointOf(profile: AwsProfile, environment: Terminal['environment']): string | undefined {
-  const ignore =
-    environment['AWS_IGNORE_CONFIGURED_ENDPOINT_URLS'] || profile['ignore_configured_endpoint_urls'];
-  return ignore === 'true' ? undefined : (profile['s3.endpoint_url'] ?? profile['endpoint_url']);
 }
 
 /** The bundle adds to the default authorities, so that `NODE_EXTRA_CA_CERTS` and Amazon's own services still work. */

@@ -2,7 +2,7 @@
 
 import type { ProxyEnv } from 'node:http';
 import { bypassesProxy, noProxyEntries } from '../../toolkit/client/no-proxy.ts';
-import type { Terminal } from '../../toolkit/output/terminal.ts';
+import { type Terminal, UsageError } from '../../toolkit/output/terminal.ts';
 
 export interface ProxySettings {
   /** The option for an agent. It also applies to the SDK's requests for a role's credentials. */
@@ -11,11 +11,10 @@ export interface ProxySettings {
   readonly proxy?: string | undefined;
 }
 
-/** If the proxy for `server` can't be used, this says so, and requests go directly to the server. */
+/** Throws UsageError if the proxy for `server` can't be used. */
 export function proxySettings(
   environment: Terminal['environment'],
   server: URL,
-  note: (text: string) => void,
   nodeVersion: string = process.versions.node,
 ): ProxySettings {
   const variable = (name: string): string =>
@@ -32,8 +31,10 @@ export function proxySettings(
     const reason = hasSupport
       ? 'it is not a URL such as http://proxy.example.com:3128'
       : 'proxies require Node.js 22.21, 24.5 or later';
-    if (!isExempt) note(`${name} is ignored, because ${reason}`);
-    return {};
+    if (isExempt) return {};
+    throw new UsageError(
+      `${name} can't be used, because ${reason}. To connect directly, unset it, or add ${host} to no_proxy`,
+    );
   }
   // Node.js decodes the credentials, and would throw if a percent sign weren't part of an escape sequence.
   const href = url.href.replace(/%(?![\da-f]{2})/gi, '%25');
