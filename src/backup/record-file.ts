@@ -28,6 +28,10 @@ export function standardOutput(terminal: Terminal): LineOutput {
 /** Use the fastest gzip level. At higher levels, compression would be the bottleneck of the export. */
 const compression = { level: 1 };
 
+/** Ends the name of a file that has no way to show that it is unfinished. */
+export const partialSuffix = '.partial';
+const compressedName = /\.gz(\.partial)?$/;
+
 /** Creates a file, which must not exist. Throws UsageError. */
 export async function fileOutput(path: string): Promise<LineOutput> {
   try {
@@ -70,14 +74,14 @@ export async function withResumedFile<Result>(
     await copyFile(target, copy, constants.COPYFILE_FICLONE);
     await truncate(copy, keepBytes);
     const file = { hasMore: size > keepBytes, publish: () => work.publish(name) };
-    return await write(appendingOutput(copy, keepBytes, path.endsWith('.gz')), file);
+    return await write(appendingOutput(copy, keepBytes, compressedName.test(path)), file);
   });
 }
 
 function appendingOutput(
   path: string,
   start: number,
-  isCompressed: boolean = path.endsWith('.gz'),
+  isCompressed: boolean = compressedName.test(path),
 ): LineOutput {
   // Never create the file here. If another run has removed it, the new file would lack its beginning.
   const file = createWriteStream(path, { flags: 'r+', start, flush: true });

@@ -8,6 +8,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { until } from '../../../test/support/clusters/real-cluster.ts';
 import { runCommandLine } from '../../../test/support/fakes/scripted-node.ts';
 import { ExportedRecord, ExportServiceDefinition } from '../../gen/kindred/v1/export.ts';
+import { KeyValueServiceDefinition } from '../../gen/kindred/v1/kv.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 
 const names = ['a', 'b', 'c', 'd'];
@@ -59,6 +60,21 @@ beforeAll(async () => {
       }
     },
   });
+  const { scan } = KeyValueServiceDefinition.methods;
+  server.add(
+    { ...KeyValueServiceDefinition, methods: { scan } },
+    {
+      async *scan({ resumeToken }, { signal }) {
+        const from = resumeToken[0] ?? 0;
+        const result = { versions: [{ body: { $case: 'value', value: {} } } as const] };
+        for (let at = from; at < records.length; at++) {
+          if (at - from === after.messages) await pause(signal);
+          const rows = records.slice(at, at + 1).map(({ key }) => ({ key, result }));
+          yield { rows, resumeToken: Buffer.from([at + 1]), done: at === records.length - 1 };
+        }
+      },
+    },
+  );
   endpoint = `127.0.0.1:${await server.listen('127.0.0.1:0')}`;
 });
 
@@ -94,6 +110,24 @@ test('Ctrl-C stops an export and prints the command that resumes it', async () =
   const gone = await runCommandLine(endpoint, ['export', '--output', file, '--resume', resume]);
   expect([gone.code, gone.err]).toEqual([0, 'exported 4 records from bucket default\n']);
   expect((await runCommandLine(endpoint, ['import', file])).err).toContain('imported 4 records');
+});
+
+test('a plain export gets its name only when it is complete', async () => {
+  const file = join(directory, 'plain.csv');
+  const words = ['export', '--format', 'csv', '--output', file];
+  after = { messages: 2, end: 'silence' };
+  const running = runCommandLine(endpoint, words);
+  await until(async () => linesIn(file) + linesIn(`${file}.partial`) === 3);
+  process.emit('SIGINT');
+  const [, resume = ''] = /--resume (\S+)/.exec((await running).err) ?? [];
+  expect(existsSync(file)).toBe(false);
+  after = { messages: 100, end: 'silence' };
+  expect((await runCommandLine(endpoint, [...words, '--resume', resume])).code).toBe(0);
+  expect((await runCommandLine(endpoint, words)).err).toContain('already exists');
+  expect([readFileSync(file, 'utf8'), existsSync(`${file}.partial`)]).toEqual([
+    'key,value\na,\nb,\nc,\nd,\n',
+    false,
+  ]);
 });
 
 test('export and import resume automatically when a node ends the stream', async () => {

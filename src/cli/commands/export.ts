@@ -1,4 +1,5 @@
-import { rm } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { rename, rm } from 'node:fs/promises';
 import { type Command, Option } from 'commander';
 import { exportRange } from '../../backup/export-stream.ts';
 import {
@@ -8,7 +9,13 @@ import {
   plainLine,
   type Warning,
 } from '../../backup/plain-lines.ts';
-import { fileOutput, type LineOutput, standardOutput, withResumedFile } from '../../backup/record-file.ts';
+import {
+  fileOutput,
+  type LineOutput,
+  partialSuffix,
+  standardOutput,
+  withResumedFile,
+} from '../../backup/record-file.ts';
 import { recordLine } from '../../backup/record-json.ts';
 import { endLine, headerLine, noRecords, type RecordSum, withRecord } from '../../backup/record-lines.ts';
 import { grouped } from '../../core/failure.ts';
@@ -134,8 +141,11 @@ async function runExport(run: CommandRun<ExportFlags>, argument: string | undefi
   const resumed = flags.resume === undefined ? undefined : stateOf(flags.resume, bucket, flags);
   const start: ExportState = resumed ?? { ...noRecords, bucket, prefix, bytes: 0, token: '', options };
   if (output === undefined) return await writeExport(run, standardOutput(terminal), start, plain);
-  if (resumed === undefined) return await writeExport(run, await fileOutput(output), start, plain);
-  return await withResumedFile(output, resumed.bytes, (copy, { hasMore, publish }) =>
+  const path = pathInProgress(output, flags);
+  if (path !== output && existsSync(output))
+    throw new UsageError(`${output} already exists: choose another name`);
+  if (resumed === undefined) return await writeExport(run, await fileOutput(path), start, plain);
+  return await withResumedFile(path, resumed.bytes, (copy, { hasMore, publish }) =>
     writeExport(run, copy, start, plain, async (state, isDone) => {
       // Another run may have finished the file, so don't replace it with a partial export.
       if (hasMore && !isDone) return start;
@@ -143,6 +153,11 @@ async function runExport(run: CommandRun<ExportFlags>, argument: string | undefi
       return state;
     }),
   );
+}
+
+/** A plain file has no end line, so it gets its name only when it is complete. */
+function pathInProgress(output: string, { format }: ExportFlags): string {
+  return format === 'records' ? output : `${output}${partialSuffix}`;
 }
 
 /** Returns the exit code. `commit` is called once the output is closed, and returns the state from which to resume. */
@@ -178,6 +193,8 @@ async function writeExport(
     if (!isDone) await printResumeCommand(state, flags, terminal);
   }
   if (!isDone) return CLIENT_EXIT.failed;
+  if (flags.output !== undefined && plain !== undefined)
+    await rename(pathInProgress(flags.output, flags), flags.output);
   reportEnd(run, state);
   const { siblings, binary, group } = state.warnings ?? {};
   if (siblings !== undefined) return CLIENT_EXIT.conflict;
@@ -287,7 +304,7 @@ function reportEnd(
 async function printResumeCommand(state: ExportState, flags: ExportFlags, terminal: Terminal): Promise<void> {
   if (state.token === '') {
     // Nothing has been exported yet. Remove the file so that the user can rerun the same command.
-    if (flags.output !== undefined) await rm(flags.output);
+    if (flags.output !== undefined) await rm(pathInProgress(flags.output, flags));
     return;
   }
   const text = Buffer.from(JSON.stringify(state)).toString('base64url');
