@@ -103,20 +103,17 @@ export async function writeManifest(work: WorkDirectory, manifest: BackupManifes
   await work.publish(manifestName);
 }
 
-/** Returns a warning for each of the `buckets` whose files may hold only some of a transaction's writes. */
-export function transactionWarnings(
-  { configuration }: BackupManifest,
-  buckets: readonly BackupBucket[],
-): readonly string[] {
-  return buckets.flatMap(({ name, files, isDone, hadTransactions, isWhole }) => {
-    if (!isDone || isWhole === true || hadTransactions === false || files.length === 0) return [];
-    const risk =
-      'the backup may not hold whole transactions, unless the writers were paused while it was made';
-    if (hadTransactions === true) return [`bucket ${name} has had transactions, so ${risk}`];
-    const settings = configuration.buckets.find((one) => one.name === name);
-    if (settings?.['conflict_policy'] !== 'linearizable') return [];
-    return [`it is not known whether bucket ${name} has had transactions. If it has, ${risk}`];
-  });
+export function isLinearizableIn(
+  { configuration }: Pick<BackupHeader, 'configuration'>,
+  name: string,
+): boolean {
+  return configuration.buckets.some((one) => one.name === name && one['conflict_policy'] === 'linearizable');
+}
+
+/** Returns true if a finished bucket may hold part of a transaction, as with `--allow-incomplete` or in an earlier release's backup. */
+export function lacksProof(manifest: BackupManifest, bucket: BackupBucket): boolean {
+  const { name, isDone, hadTransactions, isWhole } = bucket;
+  return isDone && isWhole !== true && hadTransactions !== false && isLinearizableIn(manifest, name);
 }
 
 /** Verifies a backup's files. Returns one message for each invalid file. */

@@ -1,6 +1,7 @@
 /** Exports all buckets of a cluster to a directory, and keeps its manifest up to date. */
 
 import { mkdir, readdir } from 'node:fs/promises';
+import { resolve } from 'node:path';
 import { areForeign } from '../core/cluster-uid.ts';
 import { systemEnv } from '../env/system-env.ts';
 import type { ClusterClient } from '../toolkit/client/client.ts';
@@ -12,6 +13,8 @@ import {
   type BackupFile,
   type BackupManifest,
   backupProblems,
+  isLinearizableIn,
+  lacksProof,
   readManifest,
   writeManifest,
 } from './backup-folder.ts';
@@ -24,6 +27,7 @@ import {
   clusterFacts,
 } from './cluster-facts.ts';
 import { areDisjoint, identitiesIn, type NodeIdentities, updatedNodes } from './core/cluster-identity.ts';
+import { type MountTables, missingMount } from './repository/mount-table.ts';
 import { nodeIdentities } from './repository/node-identities.ts';
 
 export interface BackupResult {
@@ -35,6 +39,8 @@ export interface BackupResult {
 interface OpenOptions extends BackupReach {
   readonly note: (text: string) => void;
   readonly onCheck: (file: string) => void;
+  /** The default is the system's tables. */
+  readonly mountTables?: MountTables;
 }
 
 type Source = ClusterFacts & Required<Pick<BackupManifest, 'begun' | 'nodes'>>;
@@ -49,9 +55,11 @@ const earlierPrefix = 'earlier-';
 export async function withBackup<Result>(
   client: ClusterClient,
   directory: string,
-  { note, onCheck, ...reach }: OpenOptions,
+  { note, onCheck, mountTables, ...reach }: OpenOptions,
   save: (work: WorkDirectory, manifest: BackupManifest, clock: BackupClock) => Promise<Result>,
 ): Promise<Result> {
+  const mount = await missingMount(resolve(directory), mountTables);
+  if (mount !== undefined) throw new UsageError(`${directory} ${mount}`);
   // The backup begins before it lists the buckets.
   const clock = await backupClock(client, reach, systemEnv().clock);
   const begun = clock.now();
@@ -128,6 +136,8 @@ async function openBackup(
         ? await backupProblems(directory, [bucket], onCheck)
         : ['it may have been deleted and re-created'];
     if (reason !== undefined) restarts.set(bucket.name, reason);
+    else if (found !== undefined && found.incomplete === undefined && lacksProof(found, bucket))
+      restarts.set(bucket.name, 'it may hold part of a transaction');
   }
   const { buckets, obsolete } = bucketsToSave(found, names, restarts, note);
   const manifest: BackupManifest = {
@@ -215,8 +225,8 @@ export async function runBackup(
     } catch (error) {
       if (!(error instanceof CallFailure)) throw error;
       failures.set(bucket.name, error);
-      const { isWhole: _, ...unproven } = bucket;
-      return { ...unproven, isDone: false };
+      const { isWhole: _, ...rest } = bucket;
+      return { ...rest, isDone: false };
     }
   };
   const record = async (bucket: BackupBucket): Promise<void> => {
@@ -236,7 +246,10 @@ export async function runBackup(
     const bucket = bucketNamed(name);
     if (bucket === undefined || bucket.isDone || options.signal.aborted) return;
     const backup = { ...options, client, work, cluster, mapVersion, record, waitsForFirst, mayWait };
-    const { failure, hasWaited, isDeleted } = await saveBucket(backup, bucket);
+    const { failure, hasWaited, isDeleted } = await saveBucket(
+      { ...backup, isLinearizable: isLinearizableIn(manifest, name) },
+      bucket,
+    );
     if (hasWaited) mayWait = false;
     if (failure !== undefined) failures.set(name, failure);
     if (!isDeleted) return;

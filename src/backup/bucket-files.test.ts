@@ -86,6 +86,7 @@ async function save(...calls: (readonly Event[])[]) {
         work,
         record,
         cluster: 'shop',
+        isLinearizable: true,
         mapVersion: 1,
         waitsForFirst: false,
         mayWait: false,
@@ -93,7 +94,6 @@ async function save(...calls: (readonly Event[])[]) {
       bucket,
     ),
   );
-  expect(failure).toBeUndefined();
   expect(calls).toEqual([]);
   const names = bucket.files.map(({ name }) => name);
   expect((await readdir(parent)).sort()).toEqual(names);
@@ -104,7 +104,13 @@ async function save(...calls: (readonly Event[])[]) {
     const { key, versions } = JSON.parse(text);
     saved.push(`${atob(key.key)}=${atob(versions[0].version.value.data)}`);
   }
-  return { saved: saved.join(' '), isDone: bucket.isDone, isWhole: bucket.isWhole, notes };
+  return {
+    saved: saved.join(' '),
+    isDone: bucket.isDone,
+    isWhole: bucket.isWhole,
+    notes,
+    failure: failure?.message,
+  };
 }
 
 test('applies the last correction of each key, also to files that are already finished', async () => {
@@ -125,26 +131,36 @@ test('replaces an unproven copy with a second one', async () => {
   expect(notes).toEqual([expect.stringMatching(/saved again.*node n2 restarted/)]);
 });
 
-test.for<[string, Event, string, boolean]>([
-  ['is unproven too', unproven, 'a=2', true],
-  ['fails', 'denied', 'a=1', true],
-  ['is interrupted', 'interrupt', 'a=1', false],
-])('keeps a complete copy if the second one %s', async ([, end, saved, isDone]) => {
-  const result = await save([records('a=1'), unproven], [records('a=2'), end]);
-  expect(result).toMatchObject({ saved, isDone, isWhole: undefined });
-  expect(result.notes.includes('the backup of bucket bank is unproven, because node n2 restarted')).toBe(
-    isDone,
-  );
+test.for<[string, Event[][], string]>([
+  [
+    'two exports lack a proof',
+    [
+      [records('a=1'), unproven],
+      [records('a=2'), unproven],
+    ],
+    'node n2 restarted',
+  ],
+  ['the node sends no proof', [[records('a=1'), records('b=1'), { done: true }]], 'no proof'],
+])('fails and keeps nothing if %s', async ([, calls, reason]) => {
+  expect(await save(...calls)).toMatchObject({
+    saved: '',
+    isDone: false,
+    failure: expect.stringContaining(reason),
+  });
 });
 
-test.for<[string, Event]>([
-  ['a bucket that may have had transactions', { done: true }],
-  ['a bucket without transactions', { ...unproven, hadTransactions: false }],
-])('saves %s only once, without a note', async ([, end]) => {
-  expect(await save([records('a=1'), end])).toEqual({
+test.for<Event>(['denied', 'interrupt'])(
+  'the bucket is unfinished if the second export ends: %s',
+  async (end) => {
+    const result = await save([records('a=1'), unproven], [records('a=2'), end]);
+    expect(result).toMatchObject({ saved: 'a=2', isDone: false });
+  },
+);
+
+test('a bucket without transactions needs no proof', async () => {
+  expect(await save([records('a=1'), { ...unproven, hadTransactions: false }])).toEqual({
     saved: 'a=1',
     isDone: true,
-    isWhole: undefined,
     notes: [],
   });
 });

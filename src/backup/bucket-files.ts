@@ -9,7 +9,7 @@ import type { WorkDirectory } from '../toolkit/work-directory.ts';
 import { type BackupBucket, type BackupFile, fileProblem } from './backup-folder.ts';
 import { type BackupClock, type BackupReach, backupRequest } from './cluster-facts.ts';
 import { CorrectionFile } from './correction-file.ts';
-import { type ExportedPart, exportRange, proofOf } from './export-stream.ts';
+import { type ExportedPart, exportRange, hasWholeTransactions, TornBucket } from './export-stream.ts';
 import { fileLines } from './line-reader.ts';
 import { fileOutput, type LineOutput } from './record-file.ts';
 import { recordLine } from './record-json.ts';
@@ -37,6 +37,7 @@ export interface BucketBackup extends BackupOptions {
   readonly client: ClusterClient;
   readonly work: WorkDirectory;
   readonly cluster: string;
+  readonly isLinearizable: boolean;
   /** See `exportRange` for this field and the next two. */
   readonly mapVersion: number;
   readonly waitsForFirst: boolean;
@@ -62,41 +63,25 @@ interface Exported extends BucketOutcome {
 const defaultFileBytes = 256 * 1024 * 1024;
 const writtenBytesMin = 64 * 1024;
 
-/** Saves the rest of a bucket, until it is done or the signal is aborted. Throws UsageError if a file can't be written. */
+/**
+ * Saves the rest of a bucket, until it is done or the signal is aborted. A copy that may hold part of a transaction is discarded.
+ * Throws UsageError if a file can't be written.
+ */
 export async function saveBucket(backup: BucketBackup, before: BackupBucket): Promise<BucketOutcome> {
+  const { isLinearizable, allowIncomplete, note } = backup;
   const files = new BucketFiles(backup);
-  let exported = await files.export(before, (bucket) => files.publish(bucket));
-  const proof = exported.last && proofOf(exported.last, true);
-  if (proof?.kind === 'unproven' && proof.mayRetry) {
-    backup.note(`bucket ${before.name} is saved again to get whole transactions, because ${proof.reason}`);
-    exported = await startOver(backup, files, exported);
-  } else await files.publish(exported.bucket);
-  const { last } = exported;
-  const final = last?.proof && proofOf(last, true);
-  if (final?.kind === 'unproven')
-    backup.note(`the backup of bucket ${before.name} is unproven, because ${final.reason}`);
-  return exported;
-}
-
-/** Exports the bucket again. The first copy is complete, so it stays in place unless the second one is complete too. */
-async function startOver(backup: BucketBackup, files: BucketFiles, first: Exported): Promise<Exported> {
-  const { work, signal, note } = backup;
-  const { name, files: earlier } = first.bucket;
-  // If this run is interrupted, the next one resumes at the end of the first copy, and then starts over too.
-  await files.publish({ ...first.bucket, isDone: false });
-  const second = await files.export({ name, files: [], resumeToken: '', isDone: false }, async () => {});
-  if (second.last !== undefined) {
-    await files.publish(second.bucket);
-    // The work directory is deleted at the end. Unlike a deletion, this rename fails if another run has taken over.
-    for (const file of earlier.slice(second.bucket.files.length))
-      await rename(join(work.parent, file.name), join(work.path, file.name));
-    return second;
+  for (let bucket = before, mayRetry = true; ; mayRetry = false) {
+    const exported = await files.export(bucket);
+    const { last } = exported;
+    if (last === undefined || allowIncomplete === true || hasWholeTransactions(last, isLinearizable)) {
+      await files.publish(exported.bucket);
+      return exported;
+    }
+    bucket = await files.discard(exported.bucket);
+    const failure = new TornBucket(last.proof);
+    if (!mayRetry || !failure.mayRetry) return { ...exported, failure };
+    note(`bucket ${bucket.name} is saved again to get whole transactions, because ${last.proof?.reason}`);
   }
-  if (signal.aborted) return { ...first, last: undefined };
-  if (second.failure !== undefined)
-    note(`bucket ${name} could not be saved again: ${second.failure.message}`);
-  await backup.record(first.bucket);
-  return { ...first, hasWaited: second.hasWaited };
 }
 
 class BucketFiles {
@@ -115,8 +100,22 @@ class BucketFiles {
     await this.#backup.record(bucket);
   }
 
-  /** Writes all files from a single call, because only such an export can be proven. Calls `onFile` between two files. */
-  async export(before: BackupBucket, onFile: (bucket: BackupBucket) => Promise<void>): Promise<Exported> {
+  /** Removes a bucket's files, and returns its state before the first one. */
+  async discard({ name, files }: BackupBucket): Promise<BackupBucket> {
+    const { work, record } = this.#backup;
+    const empty = { name, files: [], resumeToken: '', isDone: false };
+    await record(empty);
+    for (const file of files) {
+      const own = join(work.path, file.name);
+      // Unlike a deletion, this rename fails if another run has taken over.
+      if (!this.#unpublished.delete(file.name)) await rename(join(work.parent, file.name), own);
+      await rm(own);
+    }
+    return empty;
+  }
+
+  /** Writes all files from a single call, because only such an export can be proven. Publishes every file but the last. */
+  async export(before: BackupBucket): Promise<Exported> {
     const { client, work, signal, local, onProgress, mapVersion, waitsForFirst, mayWait } = this.#backup;
     const { name } = before;
     const corrections = new CorrectionFile(join(work.path, `${name}.corrections`));
@@ -158,7 +157,7 @@ class BucketFiles {
           onProgress(name, part.progress, records);
           if (part.done || file.written < (this.#backup.fileBytes ?? defaultFileBytes)) continue;
           await finishFile(false);
-          await onFile(bucket);
+          await this.publish(bucket);
           file = await this.#open(name, fileNameOf(bucket));
         }
       } catch (error) {

@@ -7,7 +7,7 @@ import { partial } from '../../test/support/fakes/partial.ts';
 import { ExportProof, ExportRequest, ExportServiceDefinition } from '../gen/kindred/v1/export.ts';
 import { ClusterClient } from '../toolkit/client/client.ts';
 import { CallFailure } from '../toolkit/client/failure.ts';
-import { ExportNode, exportRange, proofOf } from './export-stream.ts';
+import { ExportNode, exportRange, hasWholeTransactions } from './export-stream.ts';
 import { isTransientFailure } from './retry-budget.ts';
 
 const ends: (() => unknown)[] = [];
@@ -166,11 +166,5 @@ test.for([
   ['an unproven export without transactions', { proof: ExportProof.create(), hadTransactions: false }, true],
   ['a bucket that is not linearizable', { proof: undefined }, false],
 ] as const)('%s is whole', ([, last, isLinearizable]) => {
-  expect(proofOf(last, isLinearizable)).toEqual({ kind: 'whole' });
-});
-
-test('an unproven export has a reason, and is retried only if the node says so', () => {
-  const proof = { proven: false, reason: 'it was resumed', retryable: true };
-  expect(proofOf({ proof }, true)).toEqual({ kind: 'unproven', reason: 'it was resumed', mayRetry: true });
-  expect(proofOf({ proof: undefined }, true)).toMatchObject({ kind: 'unproven', mayRetry: false });
+  expect(hasWholeTransactions(last, isLinearizable)).toBe(true);
 });

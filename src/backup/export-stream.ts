@@ -26,10 +26,19 @@ export interface ExportedPart extends Omit<ExportResponse, 'records' | 'correcti
   readonly corrections: readonly Uint8Array[];
 }
 
-/** Whether the export of a bucket holds only whole transactions. `mayRetry` is true if starting over is likely to help. */
-export type Proof =
-  | { readonly kind: 'whole' }
-  | { readonly kind: 'unproven'; readonly reason: string; readonly mayRetry: boolean };
+/** A bucket was read to its end, but may hold part of a transaction. `mayRetry` is true if starting over is likely to help. */
+export class TornBucket extends CallFailure {
+  readonly mayRetry: boolean;
+
+  constructor(proof: ExportedPart['proof']) {
+    super({
+      message: `its transactions may not be whole, because ${proof?.reason ?? 'the node sent no proof'}. If that happens again, add --allow-incomplete to save it anyway`,
+      code: 'ABORTED',
+      outcome: 'not-a-write',
+    });
+    this.mayRetry = proof?.retryable === true;
+  }
+}
 
 /** The tag of `ExportResponse.records` and `ImportRequest.records`. */
 export const recordsTag = 10;
@@ -99,13 +108,11 @@ export async function* exportRange(
 }
 
 /** Evaluates the last part of an export that was requested with `wholeTransactions` and `reportTransactions`. */
-export function proofOf(
+export function hasWholeTransactions(
   { proof, hadTransactions }: Pick<ExportedPart, 'proof' | 'hadTransactions'>,
   isLinearizable: boolean,
-): Proof {
-  if (!isLinearizable || hadTransactions === false || proof?.proven === true) return { kind: 'whole' };
-  const reason = proof?.reason ?? 'the node sent no proof';
-  return { kind: 'unproven', reason, mayRetry: proof?.retryable === true };
+): boolean {
+  return !isLinearizable || hadTransactions === false || proof?.proven === true;
 }
 
 /** A connection to one node for long streams. The streams throw CallFailure, and end without an error when `stop` is aborted. */

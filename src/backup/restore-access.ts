@@ -1,4 +1,4 @@
-/** Restores a backup's roles, identities and quotas, unless the cluster has access rules of its own. */
+/** Restores a backup's roles, identities and quotas, unless the cluster has access rules of its own. See also restore-protection.ts. */
 
 import {
   AccessChange,
@@ -27,22 +27,24 @@ export type RestoredAccess =
   | { readonly kind: 'denied' };
 
 /** The changes that create a policy, keyed by what each one creates. */
-type NamedChanges = ReadonlyMap<string, AccessChange>;
+export type NamedChanges = ReadonlyMap<string, AccessChange>;
 
 /** The maximum number of changes in one ChangeAccess request. */
-const accessChangesMax = 1_000;
+export const accessChangesMax = 1_000;
 
 /**
  * Adds what the cluster lacks, and never replaces anything. Call this after importing the records, which a quota could reject or
- * throttle. For the same reason, the `incomplete` buckets don't get their quotas.
+ * throttle. For the same reason, the `incomplete` buckets don't get their quotas. `isNew` is true if the cluster is known to have no
+ * rules of its own.
  */
 export async function restoreAccess(
   client: ClusterClient,
   { access }: BackupHeader,
   incomplete: readonly string[],
+  { isNew, quotasOnly }: { readonly isNew: boolean; readonly quotasOnly: boolean },
 ): Promise<RestoredAccess> {
   const backedUp = GetAccessResponse.fromJSON(access ?? {});
-  const saved = changesOf(backedUp);
+  const saved = changesOf(quotasOnly ? { ...backedUp, roles: [], identities: [] } : backedUp);
   if (saved.size === 0) return { kind: 'present' };
   let unconfirmed: readonly AccessChange[] = [...saved.values()];
   try {
@@ -50,7 +52,7 @@ export async function restoreAccess(
     const present = changesOf(policy);
     const missing = [...saved].filter(([name]) => !present.has(name)).map(([, change]) => change);
     if (missing.length === 0) return { kind: 'present' };
-    if (hasOwnRules(policy, rulesOf(backedUp))) return { kind: 'kept', missing };
+    if (!isNew && hasOwnRules(policy, rulesOf(backedUp))) return { kind: 'kept', missing };
     const withheld: BucketQuota[] = [];
     const changes: AccessChange[] = [];
     for (const { change } of missing) {
@@ -92,7 +94,7 @@ function hasOwnRules(policy: GetAccessResponse, saved: NamedChanges): boolean {
   );
 }
 
-function textOf(rule: AccessChange | undefined): string {
+export function textOf(rule: AccessChange | undefined): string {
   return JSON.stringify(AccessChange.toJSON(rule ?? { change: undefined }));
 }
 
@@ -102,7 +104,7 @@ export function savedAccess({ access }: BackupHeader): AccessChange[] | undefine
 }
 
 /** Roles precede the identities that have them. */
-function rulesOf({ roles, identities }: GetAccessResponse): NamedChanges {
+export function rulesOf({ roles, identities }: GetAccessResponse): NamedChanges {
   const rules = new Map<string, AccessChange>();
   for (const value of roles)
     if (value.name !== 'admin') rules.set(`role ${value.name}`, { change: { $case: 'role', value } });

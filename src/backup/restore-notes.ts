@@ -12,6 +12,7 @@ import type { RestoredAccess } from './restore-access.ts';
 export interface RestoreFlags extends ConnectionFlags {
   readonly check?: boolean;
   readonly allowIncomplete?: boolean;
+  readonly keepPermissions?: boolean;
   readonly bucket?: string;
   readonly into?: string;
   readonly replication?: number;
@@ -37,7 +38,15 @@ export function rejectOtherPolicy(
 
 /** `source` has the arguments that select the backup. */
 export function restoreCommand(source: readonly string[], flags: RestoreFlags): string {
-  const options = optionWords(flags, 'check', 'allowIncomplete', 'bucket', 'into', 'replication');
+  const options = optionWords(
+    flags,
+    'check',
+    'allowIncomplete',
+    'keepPermissions',
+    'bucket',
+    'into',
+    'replication',
+  );
   return clusterCommand(flags, 'restore', ...source, ...options);
 }
 
@@ -153,12 +162,16 @@ export function changesText(changes: readonly AccessChange[]): string {
   return new Intl.ListFormat('en').format(counts);
 }
 
-function restoredNotes(changes: readonly AccessChange[]): readonly string[] {
-  if (changes.length === 0) return [];
-  const advice = changes.some(({ change }) => change?.$case === 'identity')
-    ? ". Backups contain no tokens, so create new ones (kindred token create IDENTITY), and then enforce permissions (kindred access mode enforce) with an administrator's token in KINDRED_TOKEN"
+export function restoredNotes(changes: readonly AccessChange[]): readonly string[] {
+  const has = (kind: string): boolean => changes.some(({ change }) => change?.$case === kind);
+  const text = changesText(changes);
+  const advice = has('identity')
+    ? '. Backups contain no tokens, so create new ones with "kindred token create IDENTITY"'
     : '';
-  return [`restored ${changesText(changes)}${advice}`];
+  return [
+    ...(text === '' ? [] : [`restored ${text}${advice}`]),
+    ...(has('mode') ? ["permissions are now enforced, as in the backup's cluster"] : []),
+  ];
 }
 
 export function accessNotes(access: RestoredAccess, flags: RestoreFlags): readonly string[] {

@@ -8,8 +8,8 @@ import {
   type BackupHeader,
   backupProblems,
   fileProblem,
+  lacksProof,
   readManifest,
-  transactionWarnings,
 } from './backup-folder.ts';
 import type { NodeIdentities } from './core/cluster-identity.ts';
 import { fileLines } from './line-reader.ts';
@@ -72,6 +72,12 @@ export function localWarnings({ name, isLocal }: Pick<BackupBucket, 'name' | 'is
     : [];
 }
 
+function proofWarning({ name, hadTransactions }: BackupBucket): string {
+  return hadTransactions === true
+    ? `bucket ${name} has had transactions, and the backup may hold part of one`
+    : `it is not known whether bucket ${name} has had transactions. If it has, the backup may hold part of one`;
+}
+
 /** Throws UsageError if the directory has no usable manifest. */
 export async function folderBackup(directory: string): Promise<SavedBackup> {
   const manifest = await readManifest(directory);
@@ -90,9 +96,9 @@ export async function folderBackup(directory: string): Promise<SavedBackup> {
       name: bucket.name,
       records: bucket.files.reduce((sum, file) => sum + file.records, 0),
       unfinished: bucket.isDone ? undefined : 'the backup was interrupted',
-      warnings: [...transactionWarnings(manifest, [bucket]), ...localWarnings(bucket)],
-      // Restoring a directory has never required a flag, so it only gets a warning.
-      isUnproven: false,
+      warnings: [...(lacksProof(manifest, bucket) ? [proofWarning(bucket)] : []), ...localWarnings(bucket)],
+      // A backup that doesn't say whether the bucket has had transactions may be older than that feature.
+      isUnproven: lacksProof(manifest, bucket) && bucket.hadTransactions === true,
     })),
     async *records(bucket, into, onLoss) {
       for (const file of named([bucket]).flatMap(({ files }) => files)) {

@@ -33,7 +33,7 @@ export function addSourceOptions(command: Command): Command {
       'use the newest backup in --repo that finished by this time, such as 2027-03-02T09:00Z (default: the newest)',
       parseTime,
     )
-    .option('--allow-unproven', 'accept a backup in --repo that may hold part of a transaction');
+    .option('--allow-unproven', "accept an earlier release's backup that may hold part of a transaction");
 }
 
 /** Parses an option that selects data. If it were repeated, Commander would silently ignore all values but the last. */
@@ -75,7 +75,9 @@ export async function openSource(
   const gaps = incomplete === 'allowed' ? undefined : gapsText(flags, { backup, provenBefore }, buckets);
   if (gaps !== undefined) throw new UsageError(`${gaps}${advice}`);
   const unproven = buckets.filter(({ isUnproven }) => isUnproven).flatMap(({ warnings }) => warnings);
-  if (unproven.length > 0 && flags.allowUnproven !== true && flags.check !== true) {
+  const isAccepted =
+    flags.allowUnproven === true || flags.check === true || backup.manifest.incomplete !== undefined;
+  if (unproven.length > 0 && !isAccepted) {
     const earlier =
       provenBefore && `\n  To use an earlier, proven backup: --at ${finishedText(provenBefore)}`;
     throw new UsageError(

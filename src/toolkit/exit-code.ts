@@ -24,8 +24,10 @@ export const SERVER_EXIT = {
 export const EXIT_CODE_HELP: string = `
 Exit codes of client commands:
   0  the command succeeded
-  1  the command failed; a write was not applied
-  2  the command line is invalid; nothing was sent
+  1  the command failed; a single write was not applied, but an import, restore,
+     rewind or range deletion keeps the changes that it has made
+  2  the command line or the input is invalid; nothing was written, except for the
+     rows that an import read before the error
   3  the outcome of the write is unknown; retry with the same --request-id
   4  the key is absent (get, touch and resolve)
   5  the key has unresolved siblings, or has changed since --context was read

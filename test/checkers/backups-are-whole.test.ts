@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { backupProblem, type PairWrite, type ProvenBackup } from './backups-are-whole.ts';
+import { backupProblem, type FinishedBackup, type PairWrite } from './backups-are-whole.ts';
 
 const writes: readonly PairWrite[] = [
   { pair: 0, value: 'old', callMs: 0, outcome: { kind: 'applied', atMs: 10 } },
@@ -8,10 +8,11 @@ const writes: readonly PairWrite[] = [
   { pair: 0, value: 'rejected', callMs: 40, outcome: { kind: 'rejected' } },
 ];
 
-test.for<[Partial<ProvenBackup>, string | undefined]>([
+test.for<[Partial<FinishedBackup>, string | undefined]>([
   [{ balances: [5, -5], pairs: [['new', 'new']] }, undefined],
   [{ pairs: [['late', 'late']] }, undefined],
-  [{ pairs: [[undefined, undefined]] }, undefined],
+  [{ pairs: [[undefined, undefined]], begunMs: 5 }, undefined],
+  [{ pairs: [[undefined, undefined]] }, 'pair 0 is missing'],
   [{ pairs: [['old', 'old']], begunMs: 25 }, undefined],
   [{ balances: [5, 0] }, 'its accounts add up to 5'],
   [{ pairs: [['new', undefined]] }, 'pair 0 has new and nothing'],
@@ -19,4 +20,15 @@ test.for<[Partial<ProvenBackup>, string | undefined]>([
   [{ pairs: [['old', 'old']] }, 'pair 0 has old, which was replaced before the backup began'],
 ])('%j: %s', ([backup, problem]) => {
   expect(backupProblem({ begunMs: 50, balances: [], pairs: [], ...backup }, writes)).toBe(problem);
+});
+
+test.for<[Partial<PairWrite>, string | undefined]>([
+  [{ value: undefined, outcome: { kind: 'unknown' } }, undefined],
+  [{ isLeased: true, outcome: { kind: 'applied', atMs: 25 } }, undefined],
+  [{ isLeased: true, outcome: { kind: 'applied', atMs: 15 } }, 'pair 0 is missing'],
+  [{ value: undefined }, 'pair 0 is missing'],
+])('an absent pair after %j: %s', ([fields, problem]) => {
+  const write: PairWrite = { pair: 0, value: 'other', callMs: 12, outcome: { kind: 'rejected' }, ...fields };
+  const backup: FinishedBackup = { begunMs: 50, balances: [], pairs: [[undefined, undefined]] };
+  expect(backupProblem(backup, [...writes, write])).toBe(problem);
 });

@@ -175,14 +175,11 @@ test('the advice for quotas and tokens works', async () => {
 
   const empty = await start(1);
   const { err } = await run(empty, 'restore', directory);
-  const [create = [], enforce = []] = [...err.matchAll(/\(kindred (.*?)\)/g)].map(([, command = '']) =>
-    command.replace('IDENTITY', 'root').split(' '),
-  );
-  const token = (await run(empty, ...create)).out.trim();
-  await run(empty, ...enforce, '--token', token);
+  const [, create = ''] = /"kindred (token .*?)"/.exec(err) ?? [];
+  await run(empty, ...create.replace('IDENTITY', 'root').split(' '));
 });
 
-test('only an unproven bucket that has had a transaction gets a warning, whichever node holds its keys', async () => {
+test('only an unproven bucket that has had a transaction needs --allow-unproven, whichever node holds its keys', async () => {
   const buckets = ['accounts', 'plain'].map((name) => ({ ...accounts, name, replication: 1 }));
   const cluster = await startLocalNodes(2, { buckets: [{ name: 'default' }, ...buckets] });
   onTestFinished(() => cluster.stop());
@@ -205,12 +202,13 @@ test('only an unproven bucket that has had a transaction gets a warning, whichev
     expect(proven).not.toContain('"hadTransactions": true');
     const unproven = proven.replace('"isWhole"', '"hadTransactions"');
     writeFileSync(manifest, unproven.replace('"isWhole": true', '"hadTransactions": false'));
-    for (const args of [...restores, ['export', 'accounts']]) {
+    expect((await runCommandLine(node.address, ['restore', directory])).code).toBe(2);
+    for (const args of [...restores.map((one) => [...one, '--allow-unproven']), ['export', 'accounts']]) {
       const { err } = await run(node, ...args);
       expect(err.match(/^.*has had transactions/gm)).toEqual(['bucket accounts has had transactions']);
     }
     const { notes } = (await run(node, 'restore', directory, '--check', '--json')).json();
-    expect(notes).toEqual([expect.stringContaining('may not hold whole transactions')]);
+    expect(notes).toEqual([expect.stringContaining('may hold part of one')]);
     expect((await run(node, 'restore', directory, '--check', '--bucket', 'plain')).err).toBe('');
     expect((await run(node, 'export', 'plain')).err).not.toContain('transaction');
   }

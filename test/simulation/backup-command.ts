@@ -37,7 +37,7 @@ export async function runBackupCommand(
   const client = backupEndpoints(endpoints.map(nodeOf)) as ClusterClient;
   const source = { ...clusterSource(client, {}), export: exportThrough(endpoints) };
   const repository = new Repository('memory', new MemoryStore(), undefined);
-  let message = 'it is unproven';
+  let message = 'it is incomplete';
   const note = (text: string): void => {
     message = text;
   };
@@ -47,7 +47,7 @@ export async function runBackupCommand(
       { env, repository, source },
       { fullEveryMs: hourMs, memory: new BackupMemory(), signal, note, onProgress: () => {} },
     );
-    if (!listed.isProven) return { kind: 'failed', message };
+    if (!listed.isComplete) return { kind: 'failed', message };
     const { roles = [] } = manifest.access as { roles?: { name: string }[] };
     return {
       kind: 'succeeded',

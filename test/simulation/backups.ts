@@ -3,10 +3,11 @@
  * before a fault or with a new cluster map. Once the faults have ended, a backup must be proven.
  */
 
+import { hasWholeTransactions } from '../../src/backup/export-stream.ts';
 import { ExportRequest, type ExportResponse } from '../../src/gen/kindred/v1/export.ts';
 import { DeleteRequest, type Mutation, PutRequest, TransactRequest } from '../../src/gen/kindred/v1/kv.ts';
 import { WriteOutcome } from '../../src/gen/kindred/v1/types.ts';
-import { backupProblem, type PairWrite, type ProvenBackup } from '../checkers/backups-are-whole.ts';
+import { backupProblem, type FinishedBackup, type PairWrite } from '../checkers/backups-are-whole.ts';
 import type { Violation } from '../checkers/history.ts';
 import { exportedValues } from '../support/exported-values.ts';
 import { add, put, remove, withGeneratedId } from '../support/transaction-parts.ts';
@@ -27,7 +28,7 @@ const mapPollMs = 25;
 export class Backups {
   readonly #deps: WatchersDependencies;
   readonly #writes: PairWrite[] = [];
-  readonly #proven: ProvenBackup[] = [];
+  readonly #finished: FinishedBackup[] = [];
   readonly #reached = new Set<string>();
   #operator: FeatureClient | undefined;
   #working: Promise<unknown> | undefined;
@@ -68,10 +69,10 @@ export class Backups {
   }
 
   end(): readonly Violation[] {
-    return this.#proven.flatMap((backup) => {
+    return this.#finished.flatMap((backup) => {
       const problem = backupProblem(backup, this.#writes);
       const place = { checker: 'backups-are-whole', bucket, key: '', attempts: [], atMs: backup.begunMs };
-      return problem === undefined ? [] : { ...place, message: `a backup was proven, but ${problem}` };
+      return problem === undefined ? [] : { ...place, message: `a backup succeeded, but ${problem}` };
     });
   }
 
@@ -122,29 +123,36 @@ export class Backups {
     const { time, cluster } = this.#deps;
     const [begunMs, mapVersion] = [time.nowMs, cluster.maps.number];
     const messages: ExportResponse[] = [];
-    const request = ExportRequest.create({ range: { bucket }, wholeTransactions: true });
+    const request = ExportRequest.create({
+      range: { bucket },
+      wholeTransactions: true,
+      reportTransactions: true,
+    });
     const result = await operator.node.export(request, { timeoutMs: 30_000 }, (message) =>
       messages.push(message),
     );
-    const proof = messages.at(-1)?.proof;
+    const last = messages.at(-1);
+    const proof = last?.proof;
     operator.problem = result.kind === 'failed' ? result.message : proof?.reason;
     if (proof?.proven === false) this.#reached.add('an unproven backup');
-    if (proof?.proven !== true) return false;
+    // The command also accepts a bucket without a proof if it has never had a transaction.
+    if (last?.done !== true || !hasWholeTransactions(last, true)) return false;
+    const isProven = proof?.proven === true;
     if (messages.some(({ corrections }) => corrections.length > 0))
       this.#reached.add('a backup with corrections');
-    if (cluster.maps.number !== mapVersion) this.#reached.add('a proven backup across two maps');
-    if (cluster.maps.isChanging) this.#reached.add('a proven backup in a membership change');
+    if (isProven && cluster.maps.number !== mapVersion) this.#reached.add('a proven backup across two maps');
+    if (isProven && cluster.maps.isChanging) this.#reached.add('a proven backup in a membership change');
     const values = Object.fromEntries(
       Object.entries(exportedValues(messages)).map(([name, value]) => [name.replace(/#.*/, ''), value]),
     );
     if (Object.values(values).some((value) => value.endsWith('leased')))
       this.#reached.add('a backup with attached keys');
-    this.#proven.push({
+    this.#finished.push({
       begunMs,
       balances: accounts.map((name) => Number(values[name] ?? 0)),
       pairs: pairs.map(([left, right]) => [values[left], values[right]]),
     });
-    return true;
+    return isProven;
   }
 
   async #write(writer: FeatureClient): Promise<void> {
@@ -183,7 +191,13 @@ export class Backups {
     const pair = writer.random.below(pairs.length);
     const value =
       kind === 'put' ? `w${this.#writes.length + 1}${lease === undefined ? '' : ' leased'}` : undefined;
-    const write: PairWrite = { pair, value, callMs: time.nowMs, outcome: { kind: 'unknown' } };
+    const write: PairWrite = {
+      pair,
+      value,
+      isLeased: lease !== undefined,
+      callMs: time.nowMs,
+      outcome: { kind: 'unknown' },
+    };
     this.#writes.push(write);
     const mutations = (pairs[pair] ?? []).map((name) =>
       value === undefined ? remove(name) : put(name, value),

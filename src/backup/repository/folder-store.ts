@@ -117,10 +117,7 @@ export class FolderStore implements ObjectStore {
           `the repository ${folder} has vanished. Check that its disk or share is mounted. If you deleted it on purpose, restart the command`,
         );
     const mount = this.#knownFolders.size === 0 ? await missingMount(this.#root, mountTables) : undefined;
-    if (mount !== undefined)
-      throw new CommandError(
-        `the repository ${folder} belongs on ${mount}, which is in /etc/fstab but is not mounted. Mount it, or use another folder`,
-      );
+    if (mount !== undefined) throw new CommandError(`the repository ${folder} ${mount}`);
   }
 
   /** Retries transient file system errors, and converts the others. Every operation is idempotent. */

@@ -403,19 +403,21 @@ test('corrections replace, add and remove keys, and the next backup builds on th
 });
 
 test.each([
-  { retryable: true, failures: 1, exports: 2, isProven: true },
-  { retryable: true, failures: 2, exports: 2, isProven: false },
-  { retryable: false, failures: 1, exports: 1, isProven: false },
-])('a bucket without a proof starts over at most once: %j', async ({ retryable, failures, ...expected }) => {
+  { retryable: true, failures: 1, exports: 2, isComplete: true },
+  { retryable: true, failures: 3, exports: 4, isComplete: true },
+  { retryable: true, failures: 4, exports: 4, isComplete: false },
+  { retryable: false, failures: 2, exports: 2, isComplete: false },
+])('a bucket is saved with a proof or not at all: %j', async ({ retryable, failures, ...expected }) => {
   const world = new BackupWorld();
-  world.contents = { ledger: { a: '1' } };
+  world.contents = { carts: { a: '1' }, ledger: { a: '1' } };
   let exports = 0;
-  world.editExport = (parts) => {
+  world.editExport = (parts, bucket) => {
+    if (bucket !== 'ledger') return parts;
     const proof = { proven: ++exports > failures, reason: 'n2 restarted', retryable };
-    const corrections = exports < expected.exports ? [encodedRecord('ledger', 'discarded', '1')] : [];
+    const corrections = proof.proven ? [] : [encodedRecord('ledger', 'discarded', '1')];
     return [...parts.slice(0, -1), sourcePart({ done: true, proof, corrections })];
   };
   const { listed } = await world.backUp();
-  expect({ exports, isProven: listed.isProven }).toEqual(expected);
-  expect(await world.restored(listed)).toEqual(world.contents);
+  expect({ exports, isComplete: listed.isComplete }).toEqual(expected);
+  expect(await world.restored(listed)).toEqual(expected.isComplete ? world.contents : { carts: { a: '1' } });
 });

@@ -2,6 +2,7 @@
 
 import { CallFailure } from '../../toolkit/client/failure.ts';
 import { CommandError } from '../../toolkit/output/terminal.ts';
+import { isLinearizableIn } from '../backup-folder.ts';
 import {
   type Chain,
   isOpen,
@@ -12,7 +13,7 @@ import {
   plausibleBackups,
 } from '../core/chains.ts';
 import { areDisjoint, type ClusterIdentity, identitiesIn, updatedNodes } from '../core/cluster-identity.ts';
-import { proofOf } from '../export-stream.ts';
+import { hasWholeTransactions, TornBucket } from '../export-stream.ts';
 import type { BackupDependencies, BackupOptions } from './backup-options.ts';
 import { type BackupSource, BucketDeleted, type Description, type ExportWaits } from './backup-source.ts';
 import { saveBucket } from './bucket-layers.ts';
@@ -25,7 +26,7 @@ import { CorruptBackup, type Repository } from './repository.ts';
 import { type Claim, checkTakeover, claimRepository, rejectRival } from './repository-claim.ts';
 
 /**
- * Stores an incomplete backup if only some buckets are unavailable. Throws the signal's reason if it is aborted, and otherwise
+ * Stores an incomplete backup if only some buckets can't be saved. Throws the signal's reason if it is aborted, and otherwise
  * UsageError, CommandError or CallFailure.
  */
 export async function makeBackup(
@@ -155,12 +156,12 @@ class BackupRun {
   async #save(
     writer: LayerWriter,
     name: string,
-    { configuration, partitions, mapNumber }: Description,
+    description: Description,
     parent: RepositoryManifest | undefined,
     waitsForFirst: boolean,
   ): Promise<LayeredBucket | CallFailure | undefined> {
     const { signal, note, onProgress } = this.#options;
-    const settings = configuration.buckets.find((one) => one.name === name);
+    const { partitions, mapNumber, incomplete } = description;
     const inherited = parent?.buckets.filter((one) => one.name === name).flatMap(allLayers) ?? [];
     const waits: ExportWaits = { waitsForFirst, mayWait: this.#mayWait };
     const position = writer.position;
@@ -177,15 +178,18 @@ class BackupRun {
             onProgress(name, fraction, records);
           },
         });
-        const proof = proofOf(lastPart, settings?.['conflict_policy'] === 'linearizable');
         const saved = { name, ...scanned, isLocal: this.#source.isLocal };
-        if (proof.kind === 'whole') return { ...saved, unproven: null };
-        if (!mayRetry || !proof.mayRetry) return { ...saved, unproven: proof.reason };
-        note(`bucket ${name} is saved again from the start, because ${proof.reason}`);
+        if (hasWholeTransactions(lastPart, isLinearizableIn(description, name)))
+          return { ...saved, unproven: null };
+        if (incomplete !== undefined) return { ...saved, unproven: incomplete };
+        const failure = new TornBucket(lastPart.proof);
+        if (!mayRetry || !failure.mayRetry) throw failure;
+        note(`bucket ${name} is saved again from the start, because ${lastPart.proof?.reason}`);
       }
     } catch (error) {
       if (!(error instanceof BucketDeleted || error instanceof CallFailure)) throw error;
       await this.#discard(writer, position);
+      if (error instanceof TornBucket) return error;
       if (error instanceof CallFailure) {
         if (waitsForFirst || hasStarted) this.#mayWait = false;
         return error;

@@ -37,7 +37,7 @@ export interface LayeredBucket {
   readonly corrections: readonly Layer[];
   /** True if the bucket was read with `--local`. */
   readonly isLocal: boolean;
-  /** Why the bucket may hold part of a transaction, or null if it doesn't. */
+  /** Why the bucket may hold part of a transaction, or null if it doesn't. Only incomplete and older backups have a reason. */
   readonly unproven: string | null;
 }
 

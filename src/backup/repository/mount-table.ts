@@ -1,29 +1,39 @@
 /** Detects a missing mount on Linux. To a new process, its empty mount point looks like any other folder. */
 
-import { readFile, realpath } from 'node:fs/promises';
+import { readdir, readFile, realpath } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 
-/** The paths of two files in the format of fstab(5). */
 export interface MountTables {
+  /** The paths of two files in the format of fstab(5). */
   readonly expected: string;
   readonly mounted: string;
+  /** The directory of the administrator's systemd units. */
+  readonly units?: string;
 }
 
-const systemTables: MountTables = { expected: '/etc/fstab', mounted: '/proc/self/mounts' };
+const systemTables: MountTables = {
+  expected: '/etc/fstab',
+  mounted: '/proc/self/mounts',
+  units: '/etc/systemd/system',
+};
 
-/** Returns the mount point that should hold the absolute `path`, if nothing is mounted there. */
+/** If the absolute `path` is under a mount point where nothing is mounted, returns a phrase that says so. */
 export async function missingMount(
   path: string,
   tables: MountTables = systemTables,
 ): Promise<string | undefined> {
-  const [expected, mounted] = await Promise.all([mountPoints(tables.expected), mountPoints(tables.mounted)]);
-  if (expected === undefined || mounted === undefined) return undefined;
+  const [expected = [], mounted] = await Promise.all([
+    mountPoints(tables.expected),
+    mountPoints(tables.mounted),
+  ]);
+  if (mounted === undefined) return undefined;
   const paths = [path, await resolved(path)];
-  for (const point of expected) {
+  for (const point of [...expected, ...(await unitMountPoints(tables.units))]) {
     // The kernel lists mount points without symbolic links.
     const real = await realpath(point).catch(() => point);
     const isInside = [point, real].some((one) => paths.some((each) => `${each}/`.startsWith(`${one}/`)));
-    if (isInside && !mounted.includes(real)) return point;
+    if (isInside && !mounted.includes(real))
+      return `belongs on ${point}, which is not mounted. Mount it, or use another folder`;
   }
   return undefined;
 }
@@ -44,4 +54,11 @@ async function mountPoints(table: string): Promise<string[] | undefined> {
       point?.replace(/\\([0-7]{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8))) ?? []
     );
   });
+}
+
+async function unitMountPoints(units: string | undefined): Promise<string[]> {
+  if (units === undefined) return [];
+  const names = (await readdir(units).catch(() => [])).filter((name) => name.endsWith('.mount'));
+  const texts = await Promise.all(names.map((name) => readFile(join(units, name), 'utf8').catch(() => '')));
+  return texts.flatMap((text) => /^\s*Where\s*=\s*(\/.*[^\s/])/m.exec(text)?.[1] ?? []);
 }

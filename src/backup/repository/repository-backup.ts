@@ -64,7 +64,7 @@ function savedBuckets({ buckets, missing = [] }: RepositoryManifest): SavedBucke
       name: bucket.name,
       records: bucket.records,
       unfinished: undefined,
-      warnings: [...unprovenWarnings([bucket]), ...localWarnings(bucket)],
+      warnings: [...unprovenWarnings(bucket), ...localWarnings(bucket)],
       isUnproven: bucket.unproven !== null,
     })),
     ...missing.map(({ name, reason }) => ({
@@ -105,10 +105,8 @@ async function* intactEntries(
     );
 }
 
-export function unprovenWarnings(buckets: readonly LayeredBucket[]): string[] {
-  return buckets.flatMap(({ name, unproven }) =>
-    unproven === null ? [] : [`bucket ${name} may hold part of a transaction, because ${unproven}`],
-  );
+function unprovenWarnings({ name, unproven }: LayeredBucket): string[] {
+  return unproven === null ? [] : [`bucket ${name} may hold part of a transaction, because ${unproven}`];
 }
 
 /** Computes `LayeredBucket.digest`. */

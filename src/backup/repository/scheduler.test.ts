@@ -118,7 +118,7 @@ test('a chain is kept until --keep has passed since it closed', async () => {
   expect(await oldestMs()).toBe(firstMs + 2 * hourMs);
 });
 
-test.each(['fail', 'are unproven'])(
+test.each(['fail', 'lack a proof'])(
   'nothing is pruned while backups %s, and three chains survive afterward',
   async (how) => {
     const world = smallWorld('ledger');
@@ -133,7 +133,7 @@ test.each(['fail', 'are unproven'])(
     const proven = async () => (await world.repository.backups()).filter(({ isProven }) => isProven);
     expect([await proven(), status.lastSuccessMs]).toEqual([before, before[0]?.finishedMs]);
     // Failures back off up to the interval.
-    expect(status.failures).toBe(how === 'fail' ? 25 : 0);
+    expect(status.failures).toBe(25);
     world.editExport = (parts) => parts;
     await pass(world, hourMs);
     expect((await proven()).slice(1)).toEqual(before.slice(0, 2));

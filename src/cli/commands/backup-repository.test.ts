@@ -8,7 +8,8 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { runCommandLine } from '../../../test/support/fakes/scripted-node.ts';
 import { reject, ScriptedServer } from '../../../test/support/grpc/scripted-server.ts';
 import { memberIdentity } from '../../admin/core/discovery.ts';
-import { repositoryEnv } from '../../backup/repository/open-repository.ts';
+import type { ListedBackup } from '../../backup/core/chains.ts';
+import { openRepository, repositoryEnv } from '../../backup/repository/open-repository.ts';
 import { nodeId } from '../../core/identity.ts';
 import { hash64 } from '../../env/xxhash.ts';
 import { AccessServiceDefinition } from '../../gen/kindred/v1/access.ts';
@@ -42,20 +43,50 @@ async function scripted(script: object, buckets: readonly object[] = []) {
     rmSync(repo, { recursive: true });
   });
   const run = (...words: string[]) => runCommandLine(server.address, [...words, '--repo', repo]);
-  return { repo, run, backUp: () => run('backup', '--no-encryption') };
+  return { repo, address: server.address, run, backUp: () => run('backup', '--no-encryption') };
 }
 
-test('an unproven backup is stored, but fails, and a restore needs --allow-unproven', async () => {
-  let proven = true;
-  const { run, backUp } = await scripted({
+test('a backup without a proof fails, unless it is meant to be incomplete', async () => {
+  const { repo, address, run, backUp } = await scripted({
     async *export() {
-      yield { records, done: true, proof: { proven, reason: 'node n2 restarted' } };
+      yield { records, done: true, hadTransactions: true, proof: { reason: 'node n2 restarted' } };
     },
   });
-  const [, finished] = /finished at (\S+):/.exec((await backUp()).out) ?? [];
-  proven = false;
+  const failure = { code: 1, err: expect.stringMatching(/because node n2 restarted.*--allow-incomplete/) };
+  expect(await backUp()).toMatchObject(failure);
+  expect(readdirSync(repo, { recursive: true, withFileTypes: true }).filter((one) => one.isFile())).toEqual(
+    [],
+  );
+  const directory = join(repo, 'monday');
+  expect(await runCommandLine(address, ['backup', directory])).toMatchObject(failure);
+  expect((await runCommandLine(address, ['restore', directory, '--check'])).code).toBe(2);
+  await run('backup', '--no-encryption', '--allow-incomplete');
+  expect((await run('restore', '--allow-incomplete')).err).toContain('restoring the backup that started at');
+});
+
+test('a directory is not written in plaintext by surprise', async () => {
+  const { repo, address } = await scripted({ export: provenExport });
+  const environment = { KINDRED_BACKUP_KEY_FILE: 'backup.key' };
+  const backUp = (...flags: string[]) => runCommandLine(address, ['backup', repo, ...flags], { environment });
+  expect(await backUp()).toMatchObject({ code: 2, err: expect.stringContaining('--no-encryption') });
+  expect((await backUp('--no-encryption')).code).toBe(0);
+});
+
+test("an earlier release's unproven backup needs --allow-unproven", async () => {
+  const { repo, run, backUp } = await scripted({ export: provenExport });
+  await backUp();
+  const repository = await openRepository(repo, {
+    environment: {},
+    signal: AbortSignal.any([]),
+    note: () => {},
+  });
+  const [listed] = (await repository.backups()) as [ListedBackup];
+  const manifest = await repository.readManifest(listed);
+  const { finished } = manifest;
+  const later = new Date(listed.finishedMs + 1).toISOString();
+  const buckets = manifest.buckets.map((bucket) => ({ ...bucket, unproven: 'node n2 restarted' }));
+  await repository.writeManifest(listed.chain, { ...manifest, begun: later, finished: later, buckets });
   const warning = 'bucket ledger may hold part of a transaction, because node n2 restarted';
-  expect(await backUp()).toMatchObject({ code: 1, err: expect.stringContaining(warning) });
   expect((await run('restore', '--list')).out).toMatch(/ ok\n.* unproven\n$/);
   expect(await run('restore', '--check')).toMatchObject({ code: 0, err: `${warning}\n` });
   const rejected = await run('restore');

@@ -8,7 +8,6 @@ import { clusterSource } from '../../backup/repository/backup-source.ts';
 import type { StoredBackup } from '../../backup/repository/manifest.ts';
 import { openRepository, repositoryEnv } from '../../backup/repository/open-repository.ts';
 import { backUpAndPrune, type RetentionOptions } from '../../backup/repository/prune.ts';
-import { unprovenWarnings } from '../../backup/repository/repository-backup.ts';
 import { Scheduler } from '../../backup/repository/scheduler.ts';
 import { serveMetrics } from '../../backup/repository/scheduler-metrics.ts';
 import { shellWord } from '../../core/shell-words.ts';
@@ -47,7 +46,10 @@ export function addRepositoryOptions(command: Command): Command {
       'add a backup to this folder or s3://BUCKET/PATH, encrypted with the key in the file $KINDRED_BACKUP_KEY_FILE',
     )
     .option('--new-key <file>', 'create a key file for --repo, instead of making a backup')
-    .option('--no-encryption', 'use --repo without a key')
+    .option(
+      '--no-encryption',
+      'use --repo without a key, or write a directory although $KINDRED_BACKUP_KEY_FILE is set',
+    )
     .option(
       '--every <duration>',
       'keep running, and back up whenever the newest backup in --repo is this old',
@@ -77,7 +79,6 @@ export function rejectRepositoryOptions(flags: BackupFlags): void {
     (name) => flags[name] !== undefined,
   );
   if (flag !== undefined) throw new UsageError(`${optionName(flag)} requires --repo`);
-  if (!flags.encryption) throw new UsageError('--no-encryption requires --repo');
 }
 
 export async function createKey(run: CommandRun, file: string): Promise<number> {
@@ -145,7 +146,7 @@ async function once(run: CommandRun, dependencies: BackupDependencies, settings:
     throw new CommandError('interrupted, so no backup was added. The next run starts over');
   });
   if (run.flags.json === true) run.print({ ...resultOf(dependencies, made), notes }, '');
-  return made.listed.isProven ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
+  return made.listed.isComplete ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }
 
 async function schedule(
@@ -209,14 +210,13 @@ function resultOf({ repository }: BackupDependencies, { listed, manifest }: Stor
 
 function summaryOf({ listed, manifest }: StoredBackup): string {
   const records = manifest.buckets.reduce((sum, bucket) => sum + bucket.records, 0);
-  const flaw = listed.isComplete ? 'unproven ' : 'incomplete ';
-  const type = `${listed.isProven ? '' : flaw}${manifest.parent === null ? 'full' : 'incremental'}`;
+  const type = `${listed.isComplete ? '' : 'incomplete '}${manifest.parent === null ? 'full' : 'incremental'}`;
   const took = formatDurationMs(listed.finishedMs - listed.begunMs);
   return `${type} backup of ${recordsText(records)} finished at ${manifest.finished}: uploaded ${roundBytesText(manifest.uploadedBytes)} in ${took}`;
 }
 
 function warningsOf({ listed, manifest }: StoredBackup): string[] {
-  const warnings = unprovenWarnings(manifest.buckets);
+  const warnings: string[] = [];
   for (const { name, reason } of manifest.missing ?? [])
     warnings.push(`bucket ${name} could not be saved: ${reason}`);
   if (manifest.incomplete !== undefined)
@@ -224,10 +224,6 @@ function warningsOf({ listed, manifest }: StoredBackup): string[] {
   if (!listed.isComplete)
     warnings.push(
       'an incomplete backup does not count as a success, and restoring it requires --allow-incomplete',
-    );
-  else if (!listed.isProven)
-    warnings.push(
-      'an unproven backup does not count as a success, and restoring it requires --allow-unproven',
     );
   if (manifest.access === null)
     warnings.push(

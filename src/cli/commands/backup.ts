@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
-import { transactionWarnings } from '../../backup/backup-folder.ts';
 import { runBackup, withBackup } from '../../backup/backup-run.ts';
+import { keyFileVariable } from '../../backup/repository/backup-key.ts';
 import { addConnectionOptions, localOption } from '../../toolkit/client/request-options.ts';
 import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
 import { bucketProgress, recordsText } from '../../toolkit/output/progress-line.ts';
@@ -32,7 +32,7 @@ export function addBackupCommand(program: Command, context: CommandContext): voi
       .addOption(localOption())
       .option(
         '--allow-incomplete',
-        'after a disaster, save what the nodes that are up have, even without a quorum; the backup is marked as possibly incomplete, and the exit code is 1',
+        'after a disaster, save what the nodes that are up have, even without a quorum or whole transactions; the backup is marked as possibly incomplete, and the exit code is 1',
       ),
   ).action(clientAction(context, backUp));
 }
@@ -60,7 +60,11 @@ async function backUp(run: CommandRun<BackupFlags>, directory: string | undefine
 }
 
 async function backUpToDirectory(run: CommandRun<BackupFlags>, directory: string): Promise<number> {
-  const { client, flags } = run;
+  const { client, flags, terminal } = run;
+  if (flags.encryption && terminal.environment[keyFileVariable])
+    throw new UsageError(
+      `${keyFileVariable} is set, but only a repository is encrypted. Put --repo before ${directory}, or add --no-encryption`,
+    );
   const notes: string[] = [];
   const note = (text: string): void => {
     notes.push(text);
@@ -83,7 +87,6 @@ async function backUpToDirectory(run: CommandRun<BackupFlags>, directory: string
       onProgress: bucketProgress(run.progress),
     });
   });
-  for (const warning of transactionWarnings(manifest, manifest.buckets)) note(warning);
   const { cluster, begun, finished, access, incomplete } = manifest;
   const buckets = manifest.buckets.map(({ name, files, isDone }) => ({
     name,
@@ -107,7 +110,7 @@ async function backUpToDirectory(run: CommandRun<BackupFlags>, directory: string
   if (failure === undefined || flags.json !== true) run.print(result, lines.join(''));
   if (finished === null)
     run.note(
-      `${failure === undefined ? 'interrupted' : 'the backup is incomplete'}. To resume: ${clusterCommand(flags, 'backup', directory, ...optionWords(flags, 'local', 'allowIncomplete'))}`,
+      `${failure === undefined ? 'interrupted' : 'the backup is incomplete'}. To resume: ${clusterCommand(flags, 'backup', directory, ...optionWords(flags, 'local', 'allowIncomplete'), ...(flags.encryption ? [] : ['--no-encryption']))}`,
     );
   if (failure !== undefined) throw failure;
   return finished === null || incomplete !== undefined ? CLIENT_EXIT.failed : CLIENT_EXIT.ok;

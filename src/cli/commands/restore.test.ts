@@ -9,7 +9,7 @@ import { until } from '../../../test/support/clusters/real-cluster.ts';
 import { type CommandResult, failureOf, runCommandLine } from '../../../test/support/fakes/scripted-node.ts';
 import type { BackupManifest } from '../../backup/backup-folder.ts';
 import { crcText, endLine, noRecords, withRecord } from '../../backup/record-lines.ts';
-import { type AccessChange, AccessServiceDefinition } from '../../gen/kindred/v1/access.ts';
+import { type AccessChange, AccessMode, AccessServiceDefinition } from '../../gen/kindred/v1/access.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import { ExportServiceDefinition } from '../../gen/kindred/v1/export.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
@@ -139,7 +139,7 @@ function backup(name: string, more: Partial<BackupManifest> = {}, version?: obje
     begun,
     finished: begun,
     configuration,
-    access: null,
+    access: {},
     buckets,
   };
   writeFileSync(join(folder, 'backup.json'), JSON.stringify({ ...manifest, ...more }));
@@ -215,7 +215,7 @@ test('warns that restoring an old backup into an existing bucket may bring back 
 });
 
 test('a check and a restore say that a backup omits roles and quotas', async () => {
-  const [omitted, saved] = [backup('omitted'), backup('saved', { access: {} })];
+  const [omitted, saved] = [backup('omitted', { access: null }), backup('saved')];
   for (const flags of [['--check'], []]) {
     expect((await run('restore', omitted, ...flags)).err).toContain('omits roles, identities and quotas');
     expect((await run('restore', saved, ...flags)).err).not.toContain('roles');
@@ -260,6 +260,34 @@ test('restores quotas and identities after the records, in requests that a node 
   expect(changed.map(({ changes, after }) => [changes.length, after])).toEqual([
     [1_000, names],
     [1, names],
+  ]);
+});
+
+test('enforces the permissions of the source before the first record, or restores nothing', async () => {
+  const access = {
+    mode: 'ACCESS_MODE_ENFORCE',
+    identities: [{ name: 'ann' }],
+    bucketQuotas: [{ bucket: 'carts' }],
+  };
+  const folder = backup('enforced', { access });
+  expect(await run('restore', folder)).toMatchObject({ code: 2, err: expect.stringContaining('administer') });
+  policy = {};
+  isMemberDown = true;
+  expect([(await run('restore', folder)).code, created, imported]).toEqual([1, [], []]);
+  isMemberDown = false;
+  await run('restore', folder, '--bucket', 'carts');
+  expect(changed.map(({ changes, after }) => [changes.map(({ change }) => change?.$case), after])).toEqual([
+    [['identity', 'mode'], []],
+  ]);
+});
+
+test('does not bring back an identity that was deleted after an earlier restore', async () => {
+  policy = { mode: AccessMode.ACCESS_MODE_ENFORCE, identities: [{ name: 'ann' }] };
+  const access = { mode: 'ACCESS_MODE_ENFORCE', identities: [{ name: 'ann' }, { name: 'ben' }] };
+  expect([(await run('restore', backup('deleted', { access }))).code, changed, imported]).toEqual([
+    2,
+    [],
+    [],
   ]);
 });
 
@@ -374,4 +402,15 @@ test('warns about transactions in the linearizable buckets of a backup that does
   const configuration = { buckets: [{ name: 'carts', conflict_policy: 'linearizable' }] };
   const { code, err } = await run('restore', backup('released', { configuration }), '--check');
   expect([code, err.match(/\w+(?= has had transactions)/g)]).toEqual([0, ['carts']]);
+});
+
+test('a directory that may hold part of a transaction needs --allow-unproven', async () => {
+  const configuration = { buckets: [{ name: 'carts', conflict_policy: 'linearizable' }] };
+  const buckets = [{ name: 'carts', files: [], resumeToken: '', isDone: true, hadTransactions: true }];
+  const folder = backup('unproven', { configuration, buckets });
+  expect(await run('restore', folder)).toMatchObject({
+    code: 2,
+    err: expect.stringContaining('--allow-unproven'),
+  });
+  expect((await run('restore', folder, '--allow-unproven')).code).toBe(0);
 });

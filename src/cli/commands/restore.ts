@@ -16,7 +16,9 @@ import {
   type RestoreFlags,
   rejectOtherPolicy,
   restoreCommand,
+  restoredNotes,
 } from '../../backup/restore-notes.ts';
+import { type Protection, protectRestoredData } from '../../backup/restore-protection.ts';
 import { bucketImport, createBucket, hasCounter, planBuckets } from '../../backup/restore-run.ts';
 import type { SavedBackup, SavedBucket } from '../../backup/saved-backup.ts';
 import { grouped } from '../../core/failure.ts';
@@ -62,6 +64,12 @@ export function addRestoreCommand(program: Command, context: CommandContext): vo
         '--allow-incomplete',
         'restore what is left of a corrupt or incomplete backup, and report what is missing',
       ).conflicts(['check', 'list', 'settings']),
+    )
+    .addOption(
+      new Option(
+        '--keep-permissions',
+        "leave this cluster's roles, identities and access mode as they are, even if the backup's cluster was stricter",
+      ).conflicts(['list', 'settings']),
     )
     .option('-b, --bucket <name>', 'restore only this bucket', singleValue)
     .option('--into <name>', 'restore the --bucket under this name, creating the bucket if necessary')
@@ -137,7 +145,7 @@ async function restoreBuckets(
   let unfinished = 'the restore is incomplete. It is safe to run it again';
   let hasLinearizableCounters = false;
   try {
-    const planned = await prepare(client, backup, buckets, flags, note);
+    const { planned, protection } = await prepare(client, backup, buckets, flags, note);
     const timeLeft = new TimeLeft();
     const progressText = (): string => {
       const done = report.buckets.reduce((sum, { totals }) => sum + totals.done, 0);
@@ -167,7 +175,10 @@ async function restoreBuckets(
       );
     if (bucket === undefined && !interrupted.aborted) {
       const incomplete = report.buckets.filter(({ totals }) => totals.failed > 0).map((one) => one.into);
-      const access = await restoreAccess(client, manifest, [...incomplete, ...report.incomplete]);
+      const access = await restoreAccess(client, manifest, [...incomplete, ...report.incomplete], {
+        isNew: protection?.isInUse === false,
+        quotasOnly: flags.keepPermissions === true,
+      });
       for (const text of accessNotes(access, flags)) note(text);
       if (access.kind === 'failed') {
         if (incomplete.length === 0)
@@ -226,19 +237,21 @@ async function rejectFile(path: string, flags: RestoreFlags): Promise<void> {
   );
 }
 
-/** Creates missing buckets before any record is sent, so that a rejected restore fails early. Throws UsageError and CallFailure. */
+/** Sets up permissions and missing buckets before any record is sent, so that a rejected restore fails early. Throws UsageError and CallFailure. */
 async function prepare(
   client: ClusterClient,
   { manifest, words }: SavedBackup,
   buckets: readonly SavedBucket[],
   flags: RestoreFlags,
   note: (text: string) => void,
-): Promise<readonly PlannedBucket[]> {
+): Promise<{ readonly planned: readonly PlannedBucket[]; readonly protection: Protection | undefined }> {
   await requireOneCluster(client);
   const names = buckets.map(({ name }) => name);
   const planned = await planBuckets(client, manifest, names, flags);
   // With --into, the user has chosen the target bucket deliberately.
   if (flags.into === undefined) for (const one of planned) rejectOtherPolicy(one, words, flags);
+  const protection = await protectRestoredData(client, manifest, flags);
+  for (const text of restoredNotes(protection?.changes ?? [])) note(text);
   // Advance the revision counter past the revisions that the source cluster used. Do this before creating the buckets, because
   // clients may acquire locks as soon as a bucket exists.
   const linearizable = planned.find(({ settings }) => settings['conflict_policy'] === 'linearizable');
@@ -255,7 +268,7 @@ async function prepare(
         `bucket ${one.name} already exists, and the backup is from ${manifest.begun}: if keys were deleted from it since then, they may reappear`,
       );
   }
-  return planned;
+  return { planned, protection };
 }
 
 async function mayBeOld(client: ClusterClient, begun: string): Promise<boolean> {
