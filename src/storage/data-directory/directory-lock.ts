@@ -10,6 +10,7 @@ import { ClassicLevel } from 'classic-level';
 import { EngineError } from '../engine.ts';
 import { engineError } from '../engines/engine-failure.ts';
 import { makeDirectory } from './make-directory.ts';
+import { makeDataPrivate } from './private-folders.ts';
 
 export interface DirectoryLock {
   release(): Promise<void>;
@@ -21,6 +22,7 @@ export async function lockDirectory(path: string): Promise<DirectoryLock> {
   const holderFile = join(path, 'lock-holder');
   try {
     makeDirectory(path);
+    await makeDataPrivate(path);
     const lock = await takeLock(folder);
     // This file is only for the error message below. It plays no part in locking.
     await writeFile(holderFile, `${process.pid}\n`);
