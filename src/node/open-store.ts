@@ -1,5 +1,5 @@
 import { planMemory } from '../config/memory-budget.ts';
-import type { Logger } from '../observe/log.ts';
+import { type Logger, loggedKey } from '../observe/log.ts';
 import { vetoFoundings } from '../reconfiguration/founding/cluster-search.ts';
 import { type DataStore, openDataStore } from '../storage/data-store.ts';
 import { stoppedBecause } from '../storage/engines/engine-failure.ts';
@@ -84,7 +84,7 @@ async function openMigrated(foundation: Foundation, overrides: NodeOverrides): P
   store.records.onCorrupt((recordKey) => {
     metrics.corruptRecords.add();
     log.error(
-      { recordKey: Buffer.from(recordKey).toString('base64') },
+      loggedKey(recordKey),
       'a stored record failed its checksum; it will be repaired from the other replicas and is not served until then',
     );
   });

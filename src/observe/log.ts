@@ -3,6 +3,7 @@
 import pino from 'pino';
 import { prettyFactory } from 'pino-pretty';
 import { escapeControls } from '../core/control-characters.ts';
+import { readRecordKey } from '../core/layout/record-key.ts';
 
 /** Pass values as fields and keep the message constant: `logger.info({ peer }, 'peer is back')`. */
 export type Logger = pino.Logger;
@@ -15,7 +16,12 @@ export interface LogTarget {
 export interface LogOptions {
   readonly level: 'fatal' | 'error' | 'warn' | 'info' | 'debug' | 'trace' | 'silent';
   readonly format: 'pretty' | 'json';
+  /** Whether lines keep their `keyFields`. */
+  readonly keys?: boolean;
 }
+
+/** A key's name is data. It may appear only in these fields, in Base64, and never in a message. */
+const keyFields = ['key', 'group'];
 
 /** Creates a synchronous logger that adds the node ID to every line. */
 export function createLogger(
@@ -29,6 +35,7 @@ export function createLogger(
     timestamp: pino.stdTimeFunctions.isoTime,
     formatters: { level: (label) => ({ level: label }) },
     serializers: { error: pino.stdSerializers.errWithCause, err: pino.stdSerializers.errWithCause },
+    ...(config.keys !== true && { redact: { paths: keyFields, remove: true } }),
   };
   if (config.format === 'json')
     return pino(settings, { write: (line) => target.write(escapeControls(line)) });
@@ -47,6 +54,13 @@ export function createLogger(
 /** Escapes control characters, because fields and error messages can contain client input and the log may go to a terminal. */
 function escapeStrings(_name: string, value: unknown): unknown {
   return typeof value === 'string' ? escapeControls(value) : value;
+}
+
+/** Returns the fields that name a key in the log. The key of a corrupt record may be invalid. */
+export function loggedKey(recordKey: Uint8Array): Readonly<Record<string, string>> {
+  const { bucket, key, group, groupKey = key } = readRecordKey(recordKey) ?? { bucket: '', key: recordKey };
+  const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64');
+  return { bucket, ...(group !== undefined && { group: base64(group) }), key: base64(groupKey) };
 }
 
 export function silentLogger(): Logger {

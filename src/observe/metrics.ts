@@ -114,7 +114,7 @@ export class Metrics extends MetricSet {
   );
   readonly manySiblings = this.countBy(
     'kindred_many_siblings_total',
-    'Reads and writes of keys that have at least `siblings_warn` siblings. The node periodically logs one of these keys.',
+    'Reads and writes of keys that have at least `siblings_warn` siblings. With `log.keys`, the node periodically logs one of these keys.',
     'bucket',
   );
   readonly hintsReplayed = this.countBy(

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { groupedRecordKeyOf } from '../core/layout/record-key.ts';
+import { createLogger } from './log.ts';
 import { SiblingAlarm } from './sibling-alarm.ts';
 
 test('counts every operation, and logs one key per bucket every ten seconds', () => {
@@ -20,20 +21,18 @@ test('counts every operation, and logs one key per bucket every ten seconds', ()
   expect(counted).toEqual(['carts', 'carts', 'other', 'carts']);
   expect(lines).toHaveLength(3);
   expect(lines[0]).toContain('"key":"azE=","siblings":25');
-  expect(lines[0]).toContain('kindred resolve --base64 azE= --bucket carts');
   expect(lines[2]).toContain('27 siblings');
 });
 
-test('names the group of a key in the log and in the suggested command', () => {
-  const logged: unknown[] = [];
-  const alarm = new SiblingAlarm({
-    monotonicMs: () => 0,
-    count: () => {},
-    warn: (...line) => logged.push(...line),
-  });
+test.each([
+  [{}, undefined],
+  [{ keys: true }, { group: 'YW5u', key: 'azE=' }],
+])('the log with %j names the key as %j', (options, named) => {
+  const lines: string[] = [];
+  const target = { write: (line: string) => lines.push(line) };
+  const log = createLogger({ level: 'info', format: 'json', ...options }, { node: 'n1', target });
+  const alarm = new SiblingAlarm({ monotonicMs: () => 0, count: () => {}, warn: log.warn.bind(log) });
   alarm.noticed('carts', groupedRecordKeyOf('carts', Buffer.from('ann'), Buffer.from('k1')), 25, 100);
-  expect(logged).toEqual([
-    { bucket: 'carts', group: 'YW5u', key: 'azE=', siblings: 25 },
-    expect.stringMatching(/kindred resolve --base64 azE= --bucket carts --group YW5u$/),
-  ]);
+  expect(lines.map((line) => JSON.parse(line))).toMatchObject([{ bucket: 'carts', siblings: 25, ...named }]);
+  expect(/YW5u|azE=/.test(lines.join())).toBe(named !== undefined);
 });

@@ -1,7 +1,6 @@
-/** Counts operations on keys with many siblings, and periodically logs one of those keys. */
+/** Counts operations on keys with many siblings, and periodically logs a warning. */
 
-import { splitRecordKey } from '../core/layout/record-key.ts';
-import { shellCommand } from '../core/shell-words.ts';
+import { loggedKey } from './log.ts';
 import { LogThrottle } from './log-throttle.ts';
 
 export interface SiblingAlarmDependencies {
@@ -26,18 +25,10 @@ export class SiblingAlarm {
     const { monotonicMs, count, warn } = this.#deps;
     count(bucket);
     if (!this.#throttle.allows(bucket, monotonicMs())) return;
-    const name = splitRecordKey(recordKey);
-    const key = base64(name.groupKey ?? name.key);
-    const group = name.group && base64(name.group);
-    const words = ['kindred', 'resolve', '--base64', key, '--bucket', bucket];
-    const command = shellCommand(group === undefined ? words : [...words, '--group', group]);
     warn(
-      { bucket, ...(group !== undefined && { group }), key, siblings },
-      `a key has ${siblings} siblings; writes that would exceed ${siblingsMax} are rejected. Merge them: ${command}`,
+      { ...loggedKey(recordKey), siblings },
+      `a key has ${siblings} siblings; writes that would exceed ${siblingsMax} are rejected. Merge them with "kindred resolve". ` +
+        'With log.keys, this line names the key',
     );
   }
-}
-
-function base64(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString('base64');
 }

@@ -5,7 +5,7 @@
 
 import { mapKeyOf } from '../../core/bytes.ts';
 import type { HybridClock } from '../../core/causality/clocks.ts';
-import type { Logger } from '../../observe/log.ts';
+import { type Logger, loggedKey } from '../../observe/log.ts';
 import type { PlacedKey, Replica } from '../../replica/replica.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import type { Collected, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
@@ -61,8 +61,7 @@ export class LostRecords {
     this.#found.delete(name);
     await index.raiseCollected(place.partition, first.collected);
     if (!replica.removeCorrupt(place)) return;
-    const recordKey = Buffer.from(place.recordKey).toString('base64');
-    log.error({ recordKey }, 'discarded a corrupt record because no other replica has its key');
+    log.error(loggedKey(place.recordKey), 'discarded a corrupt record because no other replica has its key');
   }
 
   /**
