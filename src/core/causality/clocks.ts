@@ -337,8 +337,8 @@ export class HybridClock {
   }
 
   /** Adopts a peer's time, or returns false if it is too far ahead. */
-  observe(peerMicros: number): boolean {
-    if (peerMicros - this.#wallMicros() > this.#aheadMax) return false;
+  observe(peerMicros: number, aheadMax: number = this.#aheadMax): boolean {
+    if (peerMicros - this.#wallMicros() > aheadMax) return false;
     if (peerMicros > this.#last) this.#last = peerMicros;
     return true;
   }

@@ -15,10 +15,13 @@ export interface StartWindow {
   readonly startAfterMicros?: number | undefined;
 }
 
-/** Fences off the attempt that a resend replaces. Returns false if its deadline is too far ahead to adopt. */
+/** Nodes disagree this much about the cluster's time. All buckets share the clock, so a client must not move it any further. */
+const earlyMicrosMax = 250_000;
+
+/** Fences off the attempt that a resend replaces. Returns false if its deadline hasn't passed yet. */
 export function fenceEarlierAttempt(clock: HybridClock, { startAfterMicros }: StartWindow): boolean {
   if (startAfterMicros === undefined) return true;
-  if (startAfterMicros > clock.last && !clock.observe(startAfterMicros)) return false;
+  if (startAfterMicros > clock.last && !clock.observe(startAfterMicros, earlyMicrosMax)) return false;
   clock.raiseFence(startAfterMicros);
   return true;
 }

@@ -106,20 +106,12 @@ test("a resend can't push the clock far into the future", async () => {
   await cluster.put('n1', 'k', 'v', { options: { startByMicros } });
 });
 
-test("repeated resends keep the clock within the skew limit, and don't block other writes", async () => {
+test("a resend that names a future deadline doesn't affect other writes", async () => {
   const cluster = await SimulatedCluster.start();
   const beforeMicros = await startDeadline(cluster);
-  const push = async () =>
-    cluster.put('n1', 'k', 'v', {
-      options: { startAfterMicros: (await startDeadline(cluster)) + 8_000_000 },
-    });
-  await push();
-  await expect(push()).rejects.toMatchObject(late);
-  await expect(
-    cluster.put('n2', 'other', 'v', { options: { startByMicros: beforeMicros } }),
-  ).rejects.toMatchObject(late);
-  await cluster.put('n2', 'other', 'v');
-  await cluster.put('n2', 'other', 'v', { options: { startByMicros: await startDeadline(cluster) } });
+  for (const startAfterMicros of [beforeMicros, beforeMicros + 8_000_000])
+    await expect(cluster.put('n1', 'k', 'v', { options: { startAfterMicros } })).rejects.toMatchObject(late);
+  await cluster.put('n2', 'other', 'v', { options: { startByMicros: beforeMicros } });
 });
 
 /** Writes through n3 while its clock is ahead. The node has started alone, so no majority can correct its time. */
