@@ -28,7 +28,10 @@ const alice = tokenOf('alice');
 const enforced: AccessPolicy = {
   mode: 'enforce',
   roles: [],
-  identities: [identity('alice'), identity('bob', { certificates: ['spiffe://shop/bob'] })],
+  identities: [
+    identity('alice', { certificates: ['jwt:ann'] }),
+    identity('bob', { certificates: ['spiffe://shop/bob'] }),
+  ],
   tokens: [alice],
 };
 
@@ -78,6 +81,7 @@ test.each<[string, Partial<PresentedCredentials>, string, string]>([
   ['a name that the identity lists', certificate('x', 'spiffe://shop/bob'), 'bob', ''],
   ['a certificate of another cluster', certificate('x', 'kindred://blog/client/alice'), '', 'names "alice"'],
   ['a certificate of a node', certificate('alice', 'kindred://shop/node/alice'), '', 'names "alice"'],
+  ['a certificate with the name of a subject', certificate('x', 'jwt:ann'), '', 'names "x"'],
   ['no credentials', {}, '', 'authentication is required'],
   ['another scheme', { authorization: 'Basic YTpi' }, '', 'must be "Bearer" followed by a token'],
   ['a token with another secret', bearer(`${alice.text.slice(0, -2)}-_`), '', 'with this secret'],
@@ -217,24 +221,25 @@ test.each(['own', 'node'] as const)('calls wait until a new JWT is verified (HTT
         : new Promise((resolve) => setImmediate(() => resolve(void checked.add(text)))),
     resultOf: (text) =>
       checked.has(text)
-        ? { kind: 'valid', identity: text.split('.')[0] as string, untilMicros: Number.POSITIVE_INFINITY }
+        ? { kind: 'valid', subject: text.split('.')[0] as string, untilMicros: Number.POSITIVE_INFINITY }
         : undefined,
   };
   const { clients } = await portForTest({ access: world.controlled(), http2 });
   const { keyValue } = clients;
   const metadata = (text: string) => ({ metadata: new Metadata({ authorization: `Bearer ${text}` }) });
   const key = { key: Buffer.from('k') };
-  await keyValue.put({ key, value: { data: Buffer.alloc(100) } }, metadata('alice.1'));
-  for await (const { result } of keyValue.batchGet({ keys: [key] }, metadata('alice.2')))
+  await keyValue.put({ key, value: { data: Buffer.alloc(100) } }, metadata('ann.1'));
+  for await (const { result } of keyValue.batchGet({ keys: [key] }, metadata('ann.2')))
     expect(result?.versions).toHaveLength(1);
   expect(world.moved).toEqual([
     ['alice', 101],
     ['alice', 101],
   ]);
-  const rejected = await failureOf((options) =>
-    keyValue.get({ key }, { ...options, ...metadata('carol.1') }),
-  );
-  expect(rejected).toMatchObject({ code: 16, details: expect.stringContaining('names "carol"') });
+  const rejected = await failureOf((options) => keyValue.get({ key }, { ...options, ...metadata('bob.1') }));
+  expect(rejected).toMatchObject({
+    code: 16,
+    details: expect.stringContaining('names "bob", which no identity lists'),
+  });
 });
 
 test('an unverified JWT is not treated as invalid, and a valid one can be revoked', () => {
@@ -253,7 +258,7 @@ test('an unverified JWT is not treated as invalid, and a valid one can be revoke
     problem: expect.stringContaining('provider'),
   });
   expect(world.rejected).toEqual([]);
-  result = { kind: 'valid', identity: 'alice', untilMicros };
+  result = { kind: 'valid', subject: 'ann', untilMicros };
   expect([caller.objection(), mayRead()]).toEqual([undefined, undefined]);
   // The verifier has evicted the result.
   result = undefined;

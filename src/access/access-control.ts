@@ -50,11 +50,12 @@ export interface AccessControlOptions {
 /** Tells whether the cluster may have a newer policy than this node. See `MapFreshness`. */
 export interface PolicyFreshness {
   doubt(): Failure | undefined;
+  expiry(): Failure | undefined;
 }
 
 export class AccessControl {
   /** Replaced once the node has peers. */
-  freshness: PolicyFreshness = { doubt: () => undefined };
+  freshness: PolicyFreshness = { doubt: () => undefined, expiry: () => undefined };
   readonly dependencies: AccessControlDependencies;
   readonly options: AccessControlOptions;
   readonly quotas: Quotas;
@@ -124,7 +125,8 @@ class PresentedCaller implements CallerRights {
     const table = this.#enforcedTable();
     if (table === undefined) return undefined;
     const failure = rejectionOfCaller(this.#identify(table), verb, target);
-    if (failure === undefined) return undefined;
+    if (failure === undefined)
+      return table.mode === 'enforce' && isOnData(verb) ? this.#control.freshness.expiry() : undefined;
     const permission = permissionText(verb, target);
     if (table.mode === 'report' && reported !== undefined) {
       if (reported.has(permission)) return undefined;
@@ -320,6 +322,11 @@ function quotaUsers(
 }
 
 const none: readonly never[] = [];
+
+/** The other verbs outlast the policy's expiry, because an operator needs them to recover the cluster. */
+function isOnData(verb: Verb | 'any'): boolean {
+  return verb === 'read' || verb === 'write' || verb === 'delete';
+}
 
 function isLoopbackAddress(address: string | undefined): boolean {
   return address !== undefined && (address === '::1' || /^(::ffff:)?127\./.test(address));

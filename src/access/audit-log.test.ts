@@ -63,3 +63,19 @@ test('logs an administrative call of any size, and never the secret of a token',
     { ...call, request: { name: 'kindred_0123456789ab_...' } },
   ]);
 });
+
+test('escapes the characters that a terminal would interpret', () => {
+  const folder = mkdtempSync(join(tmpdir(), 'kindred-audit-'));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const path = join(folder, 'audit.jsonl');
+  const audit = new AuditLog(
+    { env: new FakeEnv(), log: silentLogger() },
+    { path, node: 'n1', writes: false },
+  );
+  const problem = 'a\u009b2J\u202eb';
+  audit.record({ event: 'refused', identity: '', address: '', permission: '', problem });
+  audit.stop();
+  const text = readFileSync(path, 'utf8');
+  expect(text).toMatch(/^[ -~]+\n$/);
+  expect(JSON.parse(text)).toMatchObject({ problem });
+});

@@ -1,10 +1,11 @@
 /**
- * The audit log has one JSON line for each administrative call, each rejection and, optionally, each write. Lines include the
+ * The audit log has one JSON line for each administrative call, the end of each operation, each rejection and, optionally, each write. Lines include the
  * caller's identity but never a value. Writing to it never blocks the node.
  */
 
 import { closeSync, openSync } from 'node:fs';
 import { ConfigError } from '../config/config-error.ts';
+import { escapeControls } from '../core/control-characters.ts';
 import type { BackgroundService } from '../env/background-service.ts';
 import type { Env } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
@@ -19,7 +20,18 @@ export type AuditEvent =
       readonly request: unknown;
       /** The node or machine that the client named. It may have executed the call, but doesn't log it. */
       readonly addressedTo?: string;
-      readonly outcome: 'done' | 'failed';
+      /** A call that has `started` an operation is followed by an `operation` event. */
+      readonly outcome: 'done' | 'started' | 'failed' | 'unknown';
+      readonly operation?: string | undefined;
+    }
+  | {
+      readonly event: 'operation';
+      readonly operation: string;
+      readonly identity: string;
+      /** The final state. */
+      readonly outcome: string;
+      readonly counters: Readonly<Record<string, number>>;
+      readonly error: string | undefined;
     }
   | {
       readonly event: 'refused';
@@ -120,12 +132,12 @@ export class AuditLog implements BackgroundService {
 
   #write(event: object): void {
     const time = new Date(this.#env.clock.wallMicros() / 1000).toISOString();
-    this.#output.write(`${JSON.stringify({ time, node: this.#node, ...event })}\n`);
+    this.#output.write(`${escapeControls(JSON.stringify({ time, node: this.#node, ...event }))}\n`);
   }
 }
 
 /** Removes a token that was passed by mistake. A huge request becomes the start of its JSON. */
 function loggable(request: unknown): unknown {
-  const text = withoutSecrets(JSON.stringify(request));
+  const text = escapeControls(withoutSecrets(JSON.stringify(request)));
   return Buffer.byteLength(text) > requestBytesMax ? `${text.slice(0, excerptLength)}...` : JSON.parse(text);
 }

@@ -1,5 +1,6 @@
 /** Tests JWT verification and key rotation against a local identity provider. */
 
+import { generateKeyPairSync } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
 import { createServer as createSecureServer } from 'node:https';
@@ -43,6 +44,7 @@ beforeAll(async () => {
     connection = request.headers.connection;
     await responding;
     if (request.url === '/moved') response.writeHead(302, { location: '/keys' }).end();
+    else if (request.url === '/endless') response.write(Buffer.alloc(2 ** 21));
     else response.end(JSON.stringify({ keys: published.map(({ jwk }) => jwk) }));
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
@@ -63,11 +65,11 @@ class World {
     onTestFinished(() => this.verifier.stop());
   }
 
-  sign({ alg, kid, privateKey }: Pair, claims: JWTPayload = {}): Promise<string> {
+  sign({ alg, kid, privateKey }: Pair, claims: JWTPayload = {}, typ?: string): Promise<string> {
     const now = Math.floor(this.env.clock.wallMicros() / 1_000_000);
     const usual = { iss: 'https://login.example.com', aud: 'kindred', sub: 'alice', exp: now + 60 };
     return new SignJWT({ ...usual, ...claims })
-      .setProtectedHeader({ alg, ...(kid !== undefined && { kid }) })
+      .setProtectedHeader({ alg, ...(kid !== undefined && { kid }), ...(typ !== undefined && { typ }) })
       .sign(privateKey);
   }
 
@@ -81,7 +83,7 @@ test('accepts all three algorithms and verifies each token once', async () => {
   const world = new World();
   for (const pair of pairs) {
     const token = await world.sign(pair);
-    expect(await world.check(token)).toMatchObject({ kind: 'valid', identity: 'alice' });
+    expect(await world.check(token)).toMatchObject({ kind: 'valid', subject: 'alice' });
     expect(world.verifier.verify(token)).toBeUndefined();
   }
   expect(asked).toBe(1);
@@ -93,6 +95,8 @@ test.each<[JWTPayload, string]>([
   [{ exp: 1 }, "it has expired; this node's time is"],
   [{ exp: undefined as never }, 'claim "exp" is missing'],
   [{ nbf: 99_999_999_999 }, 'not valid yet'],
+  [{ events: {} }, 'reports an event'],
+  [{ cnf: { 'x5t#S256': 'abc' } }, 'binds it to a key'],
   [{ sub: '' }, 'has no claim "sub"'],
 ])('rejects a token with %j', async (claims, problem) => {
   const world = new World();
@@ -174,7 +178,7 @@ test('a flood of invalid tokens neither delays nor evicts valid ones', { tags: '
   expect(await world.check(wrong(0))).toMatchObject({ kind: 'invalid' });
 });
 
-test('keeps the previous keys while a reload fails', async () => {
+test('keeps the previous keys for an hour while reloads fail', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'kindred-keys-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const path = join(folder, 'keys.json');
@@ -195,11 +199,16 @@ test('keeps the previous keys while a reload fails', async () => {
   world.env.advance(301_000);
   await expect
     .poll(() => keys.alarms.map(({ summary }) => summary))
-    .toEqual([expect.stringContaining('even if the provider has revoked')]);
+    .toEqual([expect.stringContaining('will stop verifying JWTs')]);
   expect(keys.ageMs).toBe(301_000);
   expect(await world.check(await world.sign(pairs[2] as Pair))).toMatchObject({ kind: 'valid' });
   const newer = await world.sign(await pairOf('ES256', 'newer'));
   expect(await world.check(newer)).toMatchObject({ kind: 'keys-unavailable' });
+  const lasting = await world.sign(pairs[2] as Pair, { exp: 99_999_999_999 });
+  expect(await world.check(lasting)).toMatchObject({ kind: 'valid' });
+  world.env.advance(3_300_000);
+  await expect.poll(() => keys.count).toBe(0);
+  expect(await world.check(lasting)).toMatchObject({ kind: 'keys-unavailable' });
 });
 
 test('does not reuse connections to the provider', async () => {
@@ -259,5 +268,41 @@ test('a provider with an untrusted certificate is reported at startup', async ()
   await keys.start();
   expect(keys.alarms.map(({ summary }) => summary)).toEqual([
     expect.stringMatching(/certificate is not trusted.*NODE_EXTRA_CA_CERTS/),
+  ]);
+});
+
+test.each([
+  ['JWT', 'valid'],
+  ['application/at+JWT', 'valid'],
+  ['logout+jwt', 'invalid'],
+  ['application/secevent+jwt', 'invalid'],
+])('a token of the type %s is %s', async (typ, kind) => {
+  const world = new World();
+  expect(await world.check(await world.sign(pairs[1] as Pair, {}, typ))).toMatchObject({ kind });
+});
+
+test.each([
+  [['sign', 'verify'], 'valid'],
+  [['encrypt'], 'invalid'],
+])('a key with "key_ops": %j makes its tokens %s', async (uses, kind) => {
+  const world = new World();
+  const pair = pairs[1] as Pair;
+  published = [{ ...pair, jwk: { ...pair.jwk, key_ops: uses } }];
+  expect(await world.check(await world.sign(pair))).toMatchObject({ kind });
+});
+
+test('an unusable key does not end the search for a token without a key ID', async () => {
+  const world = new World();
+  const pair = { ...(pairs[0] as Pair), kid: undefined };
+  const short = generateKeyPairSync('rsa', { modulusLength: 1024 }).publicKey.export({ format: 'jwk' });
+  published = [{ ...pair, jwk: short }, pair];
+  expect(await world.check(await world.sign(pair))).toMatchObject({ kind: 'valid' });
+});
+
+test('stops reading a key set at its limit', async () => {
+  const { keys } = new World(`${url}/endless`).verifier;
+  await keys.start();
+  expect(keys.alarms.map(({ summary }) => summary)).toEqual([
+    expect.stringContaining('more than 1048576 bytes'),
   ]);
 });

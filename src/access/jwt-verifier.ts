@@ -134,11 +134,13 @@ export class JwtVerifier implements BackgroundService {
         clockTolerance: toleranceSeconds,
         currentDate: new Date(nowMicros / 1000),
       });
-      const identity = payload[identityClaim];
-      if (typeof identity !== 'string' || identity === '')
+      const other = otherPurpose(decodeProtectedHeader(token).typ, payload);
+      if (other !== undefined) return invalid(`the token is not a bearer token: ${other}`);
+      const subject = payload[identityClaim];
+      if (typeof subject !== 'string' || subject === '')
         return invalid(`the token has no claim "${identityClaim}" to identify the caller`);
       const untilMicros = ((payload.exp as number) + toleranceSeconds) * 1_000_000;
-      return { result: { kind: 'valid', identity, untilMicros }, keysVersion, lacksKey: false };
+      return { result: { kind: 'valid', subject, untilMicros }, keysVersion, lacksKey: false };
     } catch (error) {
       const lacksKey = error instanceof errors.JWKSNoMatchingKey || error instanceof errors.JWKSInvalid;
       if (lacksKey && this.keys.isFailing) {
@@ -159,7 +161,10 @@ export class JwtVerifier implements BackgroundService {
           try {
             return (await jwtVerify(token, key, options)).payload;
           } catch (failure) {
-            if (!(failure instanceof errors.JWSSignatureVerificationFailed)) throw failure;
+            // jose throws TypeError for a key that it won't use, such as a short RSA key.
+            const isOtherKey =
+              failure instanceof errors.JWSSignatureVerificationFailed || failure instanceof TypeError;
+            if (!isOtherKey) throw failure;
           }
         }
       } else if (
@@ -172,6 +177,15 @@ export class JwtVerifier implements BackgroundService {
       throw new errors.JWKSNoMatchingKey();
     }
   }
+}
+
+/** Returns a reason if the token says that having it is not enough to act as its subject (RFC 8725, 3.11). */
+function otherPurpose(type: unknown, { events, cnf }: JWTPayload): string | undefined {
+  // Explicit types end with "+jwt", and the type of an access token is "at+jwt" (RFC 9068).
+  if (typeof type === 'string' && /\+jwt$/i.test(type) && !/^(application\/)?at\+jwt$/i.test(type))
+    return `its type is "${type}"`;
+  if (events !== undefined) return 'its claim "events" reports an event, such as a logout';
+  return cnf === undefined ? undefined : 'its claim "cnf" binds it to a key or a certificate';
 }
 
 function reasonOf(error: Error, nowMicros: number): string {

@@ -1,9 +1,9 @@
 /**
  * An identity provider's keys (RFC 7517), from a file or URL. Providers rotate keys, so the set is reloaded periodically and
- * whenever a token names an unknown key. The previous keys stay in use until a reload succeeds.
+ * whenever a token names an unknown key. The previous keys bridge a short outage of the provider.
  */
 
-import { readFile } from 'node:fs/promises';
+import { createReadStream } from 'node:fs';
 import { createLocalJWKSet, errors, type JSONWebKeySet, type JWK, type JWTVerifyGetKey } from 'jose';
 import { isUrl } from '../config/host.ts';
 import { decodeTextFile } from '../config/text-file.ts';
@@ -19,8 +19,10 @@ const refreshMs = 300_000;
  * also retried at this interval.
  */
 const pauseMs = 10_000;
+/** Keys that can't be reloaded for this long are dropped, because the provider may have revoked them. */
+const ageMsMax = 3_600_000;
 const fetchMsMax = 5_000;
-const lengthMax = 1024 * 1024;
+const bytesMax = 1024 * 1024;
 const noSigningKey =
   'access.jwt.keys contains no public RSA, EC or OKP signing key, so this node rejects every JWT';
 
@@ -90,7 +92,7 @@ export class KeySet {
     const effect =
       this.#keys === undefined
         ? 'this node cannot verify any JWT'
-        : 'this node uses the last keys that it loaded, even if the provider has revoked them';
+        : 'this node will stop verifying JWTs an hour after it last loaded the keys';
     return [
       {
         summary: `cannot load access.jwt.keys, so ${effect}: ${this.#failure}`,
@@ -139,8 +141,9 @@ export class KeySet {
     const source = this.#source;
     this.#readMs = env.clock.monotonicMs();
     try {
-      const text = isUrl(source) ? await this.#fetch() : decodeTextFile(source, await readFile(source));
-      if (text.length > lengthMax) throw new Error(`more than ${lengthMax} characters`);
+      const text = isUrl(source)
+        ? await this.#fetch()
+        : decodeTextFile(source, await limitedBytes(createReadStream(source)));
       if (text !== this.#text) {
         const keys = signingKeysIn(text);
         this.#keys = createLocalJWKSet({ keys });
@@ -153,6 +156,13 @@ export class KeySet {
       this.#failure = undefined;
       this.#loadedMs = env.clock.monotonicMs();
     } catch (error) {
+      if (this.#keys !== undefined && this.ageMs >= ageMsMax) {
+        this.#keys = undefined;
+        this.#text = undefined;
+        this.#count = 0;
+        this.#version++;
+        log.error({ source }, 'dropped the keys from access.jwt.keys, because they are an hour old');
+      }
       const reason = failureText(error as Error);
       if (reason === this.#failure) return;
       this.#failure = reason;
@@ -174,11 +184,22 @@ export class KeySet {
         headers: { connection: 'close' },
       });
       if (!response.ok) throw new Error(`the response has HTTP status ${response.status}`);
-      return await response.text();
+      return new TextDecoder().decode(await limitedBytes(response.body ?? []));
     } finally {
       timer.cancel();
     }
   }
+}
+
+async function limitedBytes(stream: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): Promise<Buffer> {
+  const chunks: Uint8Array[] = [];
+  let bytes = 0;
+  for await (const chunk of stream) {
+    bytes += chunk.length;
+    if (bytes > bytesMax) throw new Error(`more than ${bytesMax} bytes`);
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks);
 }
 
 function signingKeysIn(text: string): JWK[] {
@@ -189,11 +210,12 @@ function signingKeysIn(text: string): JWK[] {
     );
   }
   if (!Array.isArray(set?.keys)) throw new Error('this is not a JSON Web Key Set: it has no "keys" array');
-  // A SPIFFE bundle labels its token keys "jwt-svid", which jose would skip.
+  // A SPIFFE bundle labels its token keys "jwt-svid", which jose would skip. It also can't import a public key that lists "sign".
   return set.keys
     .filter(({ use = 'sig' }) => use === 'sig' || use === 'jwt-svid')
     .filter(({ kty = '', d }) => ['RSA', 'EC', 'OKP'].includes(kty) && d === undefined)
-    .map((key) => ({ ...key, use: 'sig' }));
+    .filter(({ key_ops: uses = ['verify'] }) => Array.isArray(uses) && uses.includes('verify'))
+    .map((key) => ({ ...key, use: 'sig', key_ops: ['verify'] }));
 }
 
 function failureText(error: Error): string {

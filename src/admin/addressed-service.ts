@@ -13,6 +13,7 @@ import type { Call, MethodDefinition, Service } from '../grpc-server/service.ts'
 import { hotSpotsLimit, hotSpotsMax, sampleSize } from './diagnostic-service.ts';
 import { machineDivergence, machineHotSpots } from './machine-results.ts';
 import type { MemberRequests, ShardResponses } from './member-requests.ts';
+import { readableHotSpots } from './readable-keys.ts';
 
 /** Runs a method on a machine's shards and combines their responses. */
 type ForMachine = (
@@ -72,7 +73,13 @@ export function addressed(service: Service, members: MemberRequests): Service {
         members.askAll(subject, call.deadlineMs, (node, untilMs) => ask(node, part, untilMs)),
       );
     };
-    return [name, addressedHandler];
+    if (name !== 'getHotSpots') return [name, addressedHandler];
+    // Only this node knows the caller.
+    return [
+      name,
+      async (request: never, call: Call) =>
+        readableHotSpots((await addressedHandler(request, call)) as GetHotSpotsResponse, call),
+    ];
   });
   return { ...service, handlers: Object.fromEntries(handlers) };
 }

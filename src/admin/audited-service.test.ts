@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { partial } from '../../test/support/fakes/partial.ts';
 import type { AuditEvent } from '../access/audit-log.ts';
+import { OperationError } from '../core/failure.ts';
 import { onCluster } from '../core/permission.ts';
 import { OperationServiceDefinition } from '../gen/kindred/v1/operation.ts';
 import type { Service } from '../grpc-server/service.ts';
@@ -24,4 +25,20 @@ test('the audit log names the node or machine that a call was addressed to', asy
     outcome: 'done',
   };
   expect(events).toStrictEqual([{ ...event, addressedTo: 'b' }, event]);
+});
+
+test.each([
+  ['state', 'failed'],
+  ['unreachable', 'unknown'],
+] as const)('a change that is rejected with the cause %s is logged as %s', async (cause, outcome) => {
+  const events: AuditEvent[] = [];
+  const error = new OperationError({ kind: 'change-rejected', cause, problem: '' });
+  const operations = partial<Service>({
+    definition: OperationServiceDefinition,
+    handlers: { startRepair: () => Promise.reject(error) },
+    permissions: { startRepair: onCluster('operate') },
+  });
+  const { handlers } = audited(operations, { record: (event) => void events.push(event) });
+  await expect(handlers['startRepair']?.({}, {})).rejects.toBe(error);
+  expect(events).toMatchObject([{ outcome }]);
 });

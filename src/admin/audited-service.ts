@@ -1,6 +1,7 @@
 /** Records administrative calls in the audit log. */
 
 import type { AuditLog } from '../access/audit-log.ts';
+import { OperationError } from '../core/failure.ts';
 import type { Call, Service } from '../grpc-server/service.ts';
 
 /** Calls that require one of these verbs are audited. `delete` covers only range deletions. A Delete is audited as a write. */
@@ -24,16 +25,28 @@ export function audited(service: Service, audit: Pick<AuditLog, 'record'> | unde
       } as const;
       try {
         const response = await handle(request, call);
-        audit.record({ ...event, outcome: 'done' });
+        const { operation } = response as { readonly operation?: { readonly id: string } };
+        const isStart = operation !== undefined && method.name.startsWith('Start');
+        audit.record(
+          isStart ? { ...event, outcome: 'started', operation: operation.id } : { ...event, outcome: 'done' },
+        );
         return response;
       } catch (error) {
-        audit.record({ ...event, outcome: 'failed' });
+        audit.record({ ...event, outcome: mayTakeEffect(error) ? 'unknown' : 'failed' });
         throw error;
       }
     };
     return [name, auditedHandler];
   });
   return { ...service, handlers: Object.fromEntries(handlers) };
+}
+
+/** A change of the cluster map can still be chosen after its call has failed. */
+function mayTakeEffect(error: unknown): boolean {
+  if (!(error instanceof OperationError)) return false;
+  const { failure } = error;
+  if (failure.kind === 'change-rejected') return failure.cause === 'unreachable';
+  return 'outcome' in failure && failure.outcome === 'unknown';
 }
 
 /** Returns the request in readable form, without token hashes. */

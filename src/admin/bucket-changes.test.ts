@@ -33,3 +33,10 @@ test.each([
 ])('only resetting the copies sends a bucket to other regions: %s, %s', (name, field, copies) => {
   expect(newSettings(map, buckets.get(name) as Bucket, { [field]: '' }, sizeLimits)).toEqual({ copies });
 });
+
+test('a YAML alias is rejected, because it can form a cycle', () => {
+  const settings = { ttl_ms: '&a [*a ]' };
+  expect(() => newSettings(map, buckets.get('far') as Bucket, settings, sizeLimits)).toThrow(
+    expect.objectContaining({ failure: expect.objectContaining({ kind: 'invalid' }) }),
+  );
+});

@@ -143,7 +143,7 @@ function namedIn(read: Written, bucket: Bucket): BucketSettings {
   return Object.fromEntries(Object.entries(bucket).filter(([field]) => isNamed(field)));
 }
 
-/** Parses the values as YAML. An empty value selects the default. */
+/** Parses the values as YAML without aliases, which could form a cycle. An empty value selects the default. */
 function readSettings(settings: Settings): Written {
   let characters = 0;
   for (const name in settings) characters += name.length + (settings[name] as string).length;
@@ -151,7 +151,7 @@ function readSettings(settings: Settings): Written {
   const read = Object.entries(settings).map(([field, text]) => {
     try {
       if (text === '') return [field, undefined];
-      return [field, (field === 'copies' && parseRegionCopies(text)) || parse(text)];
+      return [field, (field === 'copies' && parseRegionCopies(text)) || parse(text, { maxAliasCount: 0 })];
     } catch {
       throw invalid('settings', `the value of ${field} is not valid YAML: ${text}`);
     }

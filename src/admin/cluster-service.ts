@@ -10,7 +10,7 @@ import {
   type MapMember,
 } from '../core/cluster-map/cluster-map.ts';
 import { machineEntries } from '../core/cluster-map/shards.ts';
-import { invalid } from '../core/failure.ts';
+import { invalid, OperationError } from '../core/failure.ts';
 import { nodeId } from '../core/identity.ts';
 import { revisionFloor } from '../core/linearizable/revision-floor.ts';
 import { onBucket, onCluster } from '../core/permission.ts';
@@ -44,6 +44,8 @@ export interface ClusterDependencies extends Pick<NodeContext, 'layout'> {
   readonly fetchPlan?: FetchPlan;
   readonly sizeLimits: MessageSizeLimits;
 }
+
+const cluster = { kind: 'cluster' } as const;
 
 export function clusterService(dependencies: ClusterDependencies): Service {
   const { administration, sizeLimits, layout } = dependencies;
@@ -94,9 +96,17 @@ export function clusterService(dependencies: ClusterDependencies): Service {
         const isCopied = changedCopies(map).some((bucket) => bucket.name === present.name);
         return { mapNumber: map.number, isCopied: isCopied && map.change?.step !== 'cleanup' };
       },
-      async deleteBucket({ name }) {
+      async deleteBucket({ name }, { rights }) {
         // Unlike elsewhere, an empty name does not mean "default" here.
         if (name === '') throw invalid('name', 'is required');
+        // Deleting a linearizable bucket advances the revisions of all buckets.
+        if (
+          layout.buckets.get(name)?.conflictPolicy === 'linearizable' &&
+          !rights?.holds('administer', cluster)
+        ) {
+          const rejection = rights?.rejection('operate', cluster);
+          if (rejection !== undefined) throw new OperationError(rejection);
+        }
         const { map } = await accepted(administration.deleteBucket(name));
         return { mapNumber: map.number };
       },
@@ -124,7 +134,7 @@ export function clusterService(dependencies: ClusterDependencies): Service {
       createBucket: onBucket('administer', ({ name }) => name),
       updateBucket: onBucket('administer', ({ name }) => name),
       deleteBucket: onBucket('administer', ({ name }) => name),
-      advanceRevisions: onBucket('operate', ({ bucket }) => bucket),
+      advanceRevisions: onCluster('operate'),
       exportConfiguration: onCluster('inspect'),
     },
     {
@@ -261,8 +271,8 @@ function configurationText({ clusterId, replication, partitions, present }: Clus
   const most = Math.max(replication, ...present.buckets.map((bucket) => bucket.replication));
   // Omit the default replication factor in a cluster with regions. It would be misleading, because every
   // bucket sets its own copies.
-  const cluster = { id: clusterId, ...(!hasRegions({ present }) && { replication: most }), partitions };
+  const settings = { id: clusterId, ...(!hasRegions({ present }) && { replication: most }), partitions };
   // The configuration file has no setting for `ringName`, so omit it. A replacement node gets its ring name from the cluster map.
   const members = machineEntries(present.members).map(({ ringName: _, ...member }) => member);
-  return JSON.stringify(asWritten({ cluster, members, buckets: present.buckets.map(settingsOf) }));
+  return JSON.stringify(asWritten({ cluster: settings, members, buckets: present.buckets.map(settingsOf) }));
 }

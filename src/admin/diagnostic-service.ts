@@ -35,6 +35,7 @@ import { type KeyLimits, namedBucket, namedKey } from '../key-value/named-key.ts
 import { versionMessage } from '../key-value/read-response.ts';
 import { clusterHealth, type HealthSource } from './cluster-health.ts';
 import { measureSample, mergeViews, type SampledStore } from './divergence.ts';
+import { readableHotSpots } from './readable-keys.ts';
 import { nodeMessage, nodeStateMessage, type TopologyDependencies } from './topology-service.ts';
 
 /** A node's health. Gauge names end with their unit. */
@@ -116,12 +117,12 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
         };
       },
       async getClusterHealth(request: GetClusterHealthRequest, call: Call) {
-        return await clusterHealth(
-          self,
-          dependencies.health,
-          request,
-          call.deadlineMs - env.clock.monotonicMs(),
+        const leftMs = call.deadlineMs - env.clock.monotonicMs();
+        const health = await clusterHealth(self, dependencies.health, request, leftMs);
+        const members = health.members.map((member) =>
+          member.hotSpots ? { ...member, hotSpots: readableHotSpots(member.hotSpots, call) } : member,
         );
+        return { ...health, members };
       },
     },
     {

@@ -36,6 +36,7 @@ import {
   OperationDirectory,
   operationMessage,
 } from './operation-directory.ts';
+import { stopRevokedOperations } from './revoked-operations.ts';
 
 export interface OperationServiceDependencies extends DirectoryDependencies, Pick<NodeContext, 'layout'> {
   readonly repair: RepairDependencies;
@@ -78,7 +79,17 @@ const barrierMsDefault = 600_000;
 const barrierMsMax = 86_400_000;
 
 export function operationService(dependencies: OperationServiceDependencies): Service {
-  const { env, members, layout } = dependencies;
+  const { self, env, members, layout, operations, deletions } = dependencies;
+  stopRevokedOperations(layout, operations);
+  operations.onEnded = ({ id, scope, state, counters, error }) =>
+    deletions.node.audit?.record({
+      event: 'operation',
+      operation: `${id}@${self}`,
+      identity: scope.startedBy ?? '',
+      outcome: state,
+      counters,
+      error,
+    });
   const directory = new OperationDirectory(dependencies, (request, name, startedBy) =>
     startRepair(dependencies, request, name, startedBy),
   );
@@ -88,14 +99,14 @@ export function operationService(dependencies: OperationServiceDependencies): Se
     if (subject.members.length === 1) return;
     const nowMs = env.clock.monotonicMs();
     // A repair runs on every shard. A deletion runs on one, and must not fail because another has crashed or hangs.
-    const operations = await (kind === 'repair'
+    const listed = await (kind === 'repair'
       ? directory.list(subject, true, call.deadlineMs)
       : directory.runningOnResponsive(
           subject,
           identityOf(call),
           nowMs + Math.min(idleCheckMs, (call.deadlineMs - nowMs) / 2),
         ));
-    const running = operations.find(
+    const running = listed.find(
       (one) => one.kind === kind && (bucket === undefined || one.bucket === bucket),
     );
     if (running !== undefined) throw alreadyRunning(textOf[kind], running);
@@ -106,6 +117,7 @@ export function operationService(dependencies: OperationServiceDependencies): Se
       async startRepair(request, call) {
         if (request.bucket !== '') namedBucket(request.bucket, layout.buckets, 'bucket');
         await checkIdle('repair', call);
+        requireStill(repairTarget(request.bucket), 'operate', call);
         return {
           operation: await directory.startRepair(
             members.subjectOf(call),
@@ -117,6 +129,7 @@ export function operationService(dependencies: OperationServiceDependencies): Se
       },
       async startDelete(request, call) {
         await checkIdle('delete', call, request.range?.bucket || 'default');
+        requireStill(rangeTarget(request.range), 'delete', call);
         return { operation: startDelete(dependencies, request, directory.newName('delete'), call) };
       },
       async startBarrier(request, call) {
@@ -184,6 +197,15 @@ function requirePermission(permission: Permission<unknown>, { rights }: Call, re
   if (rejection !== undefined) throw new OperationError(rejection);
 }
 
+/** Repeats the check of a call that has waited, because the policy may have changed before there was an operation to stop. */
+function requireStill(target: Target, verb: Verb, call: Call): void {
+  if (call.rights?.allows(verb, target) === false) requirePermission({ verb, on: () => target }, call);
+}
+
+function repairTarget(bucket: string): Target {
+  return bucket === '' ? { kind: 'cluster' } : { kind: 'bucket', bucket };
+}
+
 function identityOf({ rights }: Call): string {
   return rights?.describe().identity ?? '';
 }
@@ -206,13 +228,12 @@ function startRepair(
     dryRun,
     bytesPerSecondMax: bytesPerSecondMax === 0 ? undefined : bytesPerSecondMax,
   };
-  const target: Target = bucket === undefined ? { kind: 'cluster' } : { kind: 'bucket', bucket: bucket.name };
   const scope = {
     id,
     dryRun,
     bucket: bucket?.name,
     startedBy,
-    visibleTo: { verb: 'operate', target },
+    visibleTo: { verb: 'operate', target: repairTarget(name) },
   } as const;
   const started = operations.start('repair', (run) => runRepair({ ...repair, env }, request, run), scope);
   begun(started, self, textOf.repair);

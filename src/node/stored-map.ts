@@ -14,8 +14,10 @@ import {
 } from '../core/cluster-map/cluster-map.ts';
 import { membersAt } from '../core/cluster-map/member-address.ts';
 import { shardsProblem } from '../core/cluster-map/shards.ts';
+import { newestFormat } from '../core/format-numbers.ts';
 import type { NodeId } from '../core/identity.ts';
 import { isLost } from '../membership/core/store-validity.ts';
+import { requireSubjects } from '../previous-release/unlisted-subjects.ts';
 import { mayStartWithJoinedMap, mustDropBeforeAdopting } from '../reconfiguration/core/change-duties.ts';
 import type { UnownedRecords } from '../reconfiguration/rebalance/unowned-records.ts';
 import { IdentityError } from '../storage/stores/identity-format.ts';
@@ -55,6 +57,7 @@ export async function adoptStoredMap(
     throw removedNode(map, layout.self.id, config.storage.path);
   requireRegion(map, layout.self, config.storage.path);
   requireShards(map, layout.self);
+  if (config.access.jwt !== undefined && identity.format < newestFormat) requireSubjects(map.access);
   layout.adopt(map);
   // A node that has just joined took its members and buckets from the map, so there is nothing to compare.
   if (joined !== undefined) return;

@@ -32,7 +32,7 @@ export interface OperationScope {
   readonly dryRun: boolean;
   /** `undefined` means all buckets. */
   readonly bucket: string | undefined;
-  /** Callers with this permission may follow the operation, even if they can't inspect the cluster. */
+  /** The permission that the operation needs. Callers that have it may follow the operation, even if they can't inspect the cluster. */
   readonly visibleTo?: Action;
   /** The caller's identity, which may cancel the operation for as long as it has that permission. */
   readonly startedBy?: string | undefined;
@@ -83,6 +83,8 @@ interface Operation {
 const rememberedMax = 100;
 
 export class Operations implements Pick<BackgroundService, 'stop'> {
+  /** Receives the final state of each operation. */
+  onEnded: (operation: OperationView) => void = () => {};
   readonly #nowMicros: () => number;
   readonly #onError: (error: unknown) => void;
   /** The operations by ID, in the order in which they started. */
@@ -149,10 +151,13 @@ export class Operations implements Pick<BackgroundService, 'stop'> {
     return [...this.#operations.values()].map(({ view }) => view).reverse();
   }
 
-  /** Signals an operation to stop. Its state becomes `cancelled` once it has stopped. Returns `undefined` for an unknown ID. */
-  cancel(id: string): OperationView | undefined {
+  /**
+   * Signals an operation to stop. Once it has stopped, its state becomes `cancelled`, or `failed` if there is a `failure`. Returns
+   * `undefined` for an unknown ID.
+   */
+  cancel(id: string, failure?: OperationFailedError): OperationView | undefined {
     const operation = this.#operations.get(id);
-    operation?.controller.abort();
+    operation?.controller.abort(failure);
     return operation?.view;
   }
 
@@ -175,6 +180,7 @@ export class Operations implements Pick<BackgroundService, 'stop'> {
           operation.view = { ...operation.view, progress, detail, counters: { ...counters } };
         },
       });
+      if (signal.reason instanceof OperationFailedError) throw signal.reason;
       if (signal.aborted) state = 'cancelled';
     } catch (cause) {
       state = 'failed';
@@ -190,6 +196,7 @@ export class Operations implements Pick<BackgroundService, 'stop'> {
       progress: state === 'done' ? 1 : operation.view.progress,
       finishedAtMicros: this.#nowMicros(),
     };
+    this.onEnded(operation.view);
   }
 
   /** Forgets the operation that ended first, so that the caller of a long one has time to read its result. */

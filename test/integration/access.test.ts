@@ -104,7 +104,7 @@ test('authorizes each operation of a pipeline, and lets the client renew its tok
   await run(`token revoke ${old.split('_')[1]}`, ops);
   await pipeline.put('', 'k', 'renewed');
   expect((await run('get k', ops)).out).toBe('renewed');
-  await run('access identity app', ops);
+  await run('access identity app --clear-roles', ops);
   await expect(pipeline.get('', 'k')).rejects.toMatchObject({ code: 'PERMISSION_DENIED', attempts: 1 });
   await pipeline.close();
 });
@@ -221,7 +221,7 @@ test('a full bucket rejects only writes that would make it larger', { tags: 'gat
     await expect.poll(async () => (await putNew(0)).code).toBe(0);
   }
   expect((await run('access')).out).toMatch(/^default +5000 bytes stored$/m);
-  expect((await run('access quota default')).out).toContain('has no quota');
+  expect((await run('access quota default --stored-bytes 0')).out).toContain('has no quota');
   expect(await metrics()).not.toContain('stored_bytes{bucket="default"}');
 });
 
@@ -249,9 +249,20 @@ test('an access command changes only the settings that it names', async () => {
   expect(await after('identity shop --role admin --clear-certificates --bytes-per-second 0')).toMatchObject({
     identities: [{ roles: ['admin'], certificates: [], quota: { ...quota, bytesPerSecond: 0 } }],
   });
-  expect((await run('access identity shop')).err).toContain('no longer has role admin, the quota');
+  await run('access identity shop --subject ann --subject bob');
+  expect(await run('access identity shop')).toMatchObject({
+    code: 2,
+    err: expect.stringContaining('--clear-roles or --delete'),
+  });
+  expect(await after('identity shop --certificate shop.example')).toMatchObject({
+    identities: [{ roles: ['admin'], certificates: ['shop.example'], subjects: ['ann', 'bob'] }],
+  });
+  expect((await run('access identity shop --clear-subjects')).err).toContain(
+    'no longer has subject ann, subject bob',
+  );
 
   await run('access quota default --stored-bytes 5000 --bytes-per-second 9');
+  expect((await run('access quota default')).code).toBe(2);
   expect(await after('quota default --operations-per-second 500')).toMatchObject({
     bucketQuotas: [{ quota, storedBytes: 5_000 }],
   });

@@ -95,8 +95,8 @@ test('a JWT identifies only the request that carries it', async () => {
   };
   const alice = await as('alice');
   const changes = [
-    { identity: { name: 'alice', roles: ['admin'] } },
-    { identity: { name: 'bob' } },
+    { identity: { name: 'alice', roles: ['admin'], certificates: ['jwt:alice'] } },
+    { identity: { name: 'bob', certificates: ['jwt:bob'] } },
     { mode: 'ACCESS_MODE_ENFORCE' },
   ];
   expect(await call(port, 'AccessService/ChangeAccess', { changes }, alice)).toMatchObject({ status: 200 });

@@ -5,7 +5,9 @@ import {
   type AccessPolicy,
   type AccessToken,
   adminRole,
+  isSubject,
   type Quota,
+  subjectPrefix,
 } from '../../core/cluster-map/access-policy.ts';
 import type { Caller } from '../../tls/core/caller.ts';
 import { Rights } from './rights.ts';
@@ -15,7 +17,7 @@ export class AccessTable {
   readonly #clusterId: string;
   readonly #rights = new Map<string, Rights>();
   readonly #roles = new Map<string, readonly string[]>();
-  /** Maps certificate names to identities. */
+  /** Maps certificate names and JWT subjects to identities. */
   readonly #bearers = new Map<string, string>();
   readonly #tokens: ReadonlyMap<string, AccessToken>;
   readonly #quotas = new Map<string, Quota>();
@@ -56,13 +58,18 @@ export class AccessTable {
     return this.#bucketQuotas.get(bucket);
   }
 
+  /** Returns the identity that lists a provider's account. Equal names prove nothing, because the provider chooses its own. */
+  identityOfSubject(subject: string): string | undefined {
+    return this.#bearers.get(subjectPrefix + subject);
+  }
+
   /**
    * Returns the identity that a certificate authenticates as. A node's certificate authenticates as an identity only if that
    * identity explicitly lists one of the certificate's names.
    */
   bearerOf({ commonName, names, bearer }: Caller): string | undefined {
     for (const name of [...names.uris, ...names.dns, commonName]) {
-      const identity = this.#bearers.get(name);
+      const identity = isSubject(name) ? undefined : this.#bearers.get(name);
       if (identity !== undefined) return identity;
     }
     // Check the cluster ID, because another cluster may use the same CA.

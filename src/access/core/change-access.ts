@@ -159,7 +159,7 @@ function identityProblem(
   if (roles.length > rolesMax || certificates.length > certificatesMax)
     return rejected(
       'request',
-      `an identity can have at most ${rolesMax} roles and ${certificatesMax} certificates`,
+      `an identity can have at most ${rolesMax} roles and ${certificatesMax} certificates and subjects`,
     );
   if (certificates.some((text) => text === '' || text.length > certificateLengthMax))
     return rejected('request', `a certificate name must have 1 to ${certificateLengthMax} characters`);
@@ -169,7 +169,7 @@ function identityProblem(
   const other = identities.find(
     (one) => one.name !== name && one.certificates.some((text) => certificates.includes(text)),
   );
-  return other && rejected('state', `${other.name} already uses one of these certificate names`);
+  return other && rejected('state', `${other.name} already uses one of these certificate names or subjects`);
 }
 
 function nameOf({ name }: { readonly name: string }): string {

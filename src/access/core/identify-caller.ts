@@ -29,7 +29,7 @@ export type IdentifiedCaller =
 
 /** The result of verifying an identity provider's token. It is valid until `untilMicros`. */
 export type VerifiedToken =
-  | { readonly kind: 'valid'; readonly identity: string; readonly untilMicros: number }
+  | { readonly kind: 'valid'; readonly subject: string; readonly untilMicros: number }
   | { readonly kind: 'invalid'; readonly problem: string; readonly untilMicros: number }
   /** The node doesn't have the token's signing key and can't reach the issuer. Another node may have the key. */
   | { readonly kind: 'keys-unavailable'; readonly untilMicros: number };
@@ -145,11 +145,11 @@ function byVerifiedToken(
   const { untilMicros } = verified;
   if (verified.kind === 'invalid') return unknown(verified.problem, untilMicros);
   if (nowMicros >= untilMicros) return unknown('the token expired during the call: get a new one', 0);
-  const { identity } = verified;
-  const rights = table.rightsOf(identity);
-  if (rights !== undefined) return { kind: 'known', identity, rights, untilMicros };
+  const identity = table.identityOfSubject(verified.subject);
+  const rights = identity === undefined ? undefined : table.rightsOf(identity);
+  if (identity !== undefined && rights !== undefined) return { kind: 'known', identity, rights, untilMicros };
   return unknown(
-    `the token names "${identity}", which is not an identity in this cluster: ${createIdentity}`,
+    `the token names "${verified.subject}", which no identity lists: add it with "kindred access identity NAME --subject SUBJECT"`,
     untilMicros,
   );
 }

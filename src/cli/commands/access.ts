@@ -24,6 +24,7 @@ import { withRetries } from '../../toolkit/retry.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 import {
   type IdentityOptions,
+  namesOf,
   type QuotaOptions,
   updatedBucketQuota,
   updatedIdentity,
@@ -150,8 +151,8 @@ function addIdentityCommand(access: Command, context: CommandContext): void {
       .description('create or update an identity')
       .addHelpText(
         'after',
-        '\nSettings that you do not specify stay unchanged. Without any options, the command removes all\n' +
-          'settings of the identity. The identity "anonymous" represents unauthenticated callers.',
+        '\nSettings that you do not specify stay unchanged. The identity "anonymous" represents unauthenticated\n' +
+          'callers.',
       )
       .argument('<name>', 'name of the identity, as in "kindred certs client NAME"')
       .option('--role <name>', 'role to assign, replacing the current roles; repeatable', collect, [])
@@ -161,10 +162,17 @@ function addIdentityCommand(access: Command, context: CommandContext): void {
         collect,
         [],
       )
+      .option(
+        '--subject <name>',
+        'account at the identity provider whose JWTs it accepts; repeatable',
+        collect,
+        [],
+      )
       .addOption(new Option('--clear-roles', 'remove all its roles').conflicts('role'))
       .addOption(
         new Option('--clear-certificates', 'remove all its certificate names').conflicts('certificate'),
       )
+      .addOption(new Option('--clear-subjects', 'remove all its subjects').conflicts('subject'))
       .option('--delete', 'delete the identity and its tokens'),
   ).action(clientAction(context, setIdentity));
 }
@@ -191,11 +199,7 @@ function addQuotaCommand(access: Command, context: CommandContext): void {
     access
       .command('quota')
       .description('set the quotas of a bucket')
-      .addHelpText(
-        'after',
-        '\nQuotas that you do not specify stay unchanged. Without any options, the command removes all quotas\n' +
-          'of the bucket.',
-      )
+      .addHelpText('after', '\nQuotas that you do not specify stay unchanged.')
       .argument('<bucket>', 'name of the bucket')
       .option(
         '--stored-bytes <count>',
@@ -243,9 +247,11 @@ function currentAccess(client: ClusterClient): Promise<GetAccessResponse> {
 
 function settingsOf(identity: Identity | undefined): readonly string[] {
   if (identity === undefined) return [];
+  const { certificates, subjects } = namesOf(identity);
   return [
     ...identity.roles.map((role) => `role ${role}`),
-    ...identity.certificates.map((name) => `certificate ${name}`),
+    ...certificates.map((name) => `certificate ${name}`),
+    ...subjects.map((name) => `subject ${name}`),
     ...(identity.quota === undefined ? [] : [`the quota ${quotaText(identity.quota)}`]),
   ];
 }
@@ -359,7 +365,7 @@ function accessJson({ mode, roles, identities, bucketQuotas }: GetAccessResponse
   return {
     mode: modeText(mode),
     roles: roles.map(({ name, grants }) => ({ name, allow: grants.map(grantText) })),
-    identities,
+    identities: identities.map((identity) => ({ ...identity, ...namesOf(identity) })),
     bucketQuotas,
   };
 }

@@ -2,8 +2,9 @@ import type { Command } from 'commander';
 import { hasPhrase } from '../../core/released-messages.ts';
 import { DiagnosticServiceDefinition, type InspectKeyResponse } from '../../gen/kindred/v1/diagnostic.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
-import type { Key } from '../../gen/kindred/v1/types.ts';
+import type { Key, Version } from '../../gen/kindred/v1/types.ts';
 import { nodeStateText } from '../../toolkit/client/cluster-nodes.ts';
+import { asFailure, CallFailure } from '../../toolkit/client/failure.ts';
 import { addKeyOptions, type KeyFlags, keyOf } from '../../toolkit/client/request-options.ts';
 import {
   bodyPreview,
@@ -28,11 +29,14 @@ export function addReplicaCommands(program: Command, context: CommandContext): v
 async function inspect(run: CommandRun<KeyFlags>, keyText: string): Promise<void> {
   run.key = keyText;
   const key = keyOf(keyText, run.flags);
-  const response = await run.client.query(DiagnosticServiceDefinition, 'inspectKey', {
-    key,
-    includeData: true,
-  });
-  run.print(inspectJson(key, response), inspectText(response, run.terminal));
+  const ask = (includeData: boolean): Promise<InspectKeyResponse> =>
+    run.client.query(DiagnosticServiceDefinition, 'inspectKey', { key, includeData });
+  const withValues = await ask(true).catch(asFailure);
+  const isHidden = withValues instanceof CallFailure;
+  // Only the values need the permission to read.
+  if (isHidden && withValues.code !== 'PERMISSION_DENIED') throw withValues;
+  const response = isHidden ? await ask(false) : withValues;
+  run.print(inspectJson(key, response, isHidden), inspectText(response, run.terminal, isHidden));
 }
 
 async function locate(run: CommandRun<KeyFlags>, keyText: string): Promise<void> {
@@ -60,7 +64,11 @@ async function locate(run: CommandRun<KeyFlags>, keyText: string): Promise<void>
   );
 }
 
-function inspectJson(key: Key, response: InspectKeyResponse): object {
+function inspectJson(key: Key, response: InspectKeyResponse, isHidden: boolean): object {
+  const json = (version: Version): object =>
+    isHidden
+      ? { ...versionJson(version), value: null, merged: undefined, hidden: true }
+      : versionJson(version);
   return {
     key: keyJson(key),
     explanation: response.explanation,
@@ -68,17 +76,21 @@ function inspectJson(key: Key, response: InspectKeyResponse): object {
       node: view.nodeId,
       home: view.home,
       state: nodeStateText(view.state),
-      versions: view.versions.map(versionJson),
+      versions: view.versions.map(json),
       clock: view.contextText,
       storedBytes: view.storedBytes,
       damaged: view.damaged,
       error: view.error === undefined ? null : view.error.message,
     })),
-    merged: response.merged.map(versionJson),
+    merged: response.merged.map(json),
   };
 }
 
-function inspectText(response: InspectKeyResponse, terminal: Terminal): string {
+function inspectText(response: InspectKeyResponse, terminal: Terminal, isHidden: boolean): string {
+  const preview = (version: Version, length: number): string =>
+    isHidden && version.body?.$case !== 'deleted'
+      ? '(hidden)'
+      : bodyPreview(version, previewLength(terminal, length));
   const names = new ReplicaNames(
     dotsOf([...response.merged, ...response.replicas.flatMap((view) => view.versions)]),
   );
@@ -90,12 +102,10 @@ function inspectText(response: InspectKeyResponse, terminal: Terminal): string {
     return view.versions.map((version, index) => [
       ...(index === 0 ? head : ['', '', '', '']),
       names.dot(version.dot),
-      bodyPreview(version, previewLength(terminal, 40)),
+      preview(version, 40),
     ]);
   });
-  const merged = response.merged.map(
-    (version) => `  ${names.dot(version.dot)}  ${bodyPreview(version, previewLength(terminal, 60))}`,
-  );
+  const merged = response.merged.map((version) => `  ${names.dot(version.dot)}  ${preview(version, 60)}`);
   return [
     plainTable(['node', 'role', 'state', 'bytes', 'dot', 'value'], rows),
     merged.length === 0 ? 'merged: nothing\n' : `merged:\n${merged.join('\n')}\n`,

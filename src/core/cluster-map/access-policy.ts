@@ -22,9 +22,19 @@ export interface Identity {
   readonly name: string;
   /** The names of existing roles. */
   readonly roles: readonly string[];
-  /** Additional certificate names that authenticate as this identity. */
+  /** The names from other authorities that authenticate as this identity: those of certificates, and JWT subjects with `subjectPrefix`. */
   readonly certificates: readonly string[];
   readonly quota?: Quota;
+}
+
+/**
+ * Marks a JWT subject among an identity's `certificates`. They share one list so that every node, client and backup keeps them,
+ * even if it doesn't know what they mean.
+ */
+export const subjectPrefix = 'jwt:';
+
+export function isSubject(name: string): boolean {
+  return name.startsWith(subjectPrefix);
 }
 
 /** Cluster-wide limits per second. A missing field means no limit. */

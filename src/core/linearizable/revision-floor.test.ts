@@ -16,5 +16,11 @@ test('the bound exceeds the known revision by a margin, even if the clock is beh
 test('neither a wrong clock nor the greatest revision uses up the ballots', () => {
   const bound = restoredBallotBound(restorableRevisionMax, microsOf('2200-01-01'));
   expect(revisionFloor(bound)).toBeGreaterThan(restorableRevisionMax);
-  expect(roundMax - bound).toBeGreaterThan(8_000_000);
+  expect(roundMax - bound).toBeGreaterThan(4_000_000);
+});
+
+test('a cluster at the highest bound of release 0.8.0 can be restored', () => {
+  const revision = revisionFloor(Math.floor(roundMax * 0.875) + 1_000);
+  expect(revision).toBeLessThan(restorableRevisionMax);
+  expect(revisionFloor(restoredBallotBound(revision, 0))).toBeGreaterThan(revision);
 });

@@ -20,10 +20,10 @@ const ballotMargin = 1_024;
 /** How many linearizable buckets a lost cluster may have deleted after its backup. Each deletion used up one margin. */
 const deletionsMax = 16;
 /**
- * The highest value allowed for the ballots' lower bound. The ballots above it stay available for elections, even if a wrong clock
- * or a bad request pushes the bound as high as it can go.
+ * The highest value allowed for the ballots' lower bound. The ballots above it stay available for elections. It leaves room for
+ * the margins and for 2,000 deletions above `restorableRevisionMax`.
  */
-const boundMax = Math.floor(roundMax * 0.875);
+const boundMax = Math.floor((roundMax * 31) / 32);
 const clockBoundMax = Math.floor(roundMax * 0.75);
 
 /**
@@ -50,11 +50,8 @@ export function ballotBound(revision: number, nowMicros: number): number {
 
 /** Returns the bound for a cluster that continues another one, whose backup contains `revision`. */
 export function restoredBallotBound(revision: number, nowMicros: number): number {
-  return Math.min(boundMax, ballotBound(revision, nowMicros) + deletionsMax * ballotMargin);
+  return ballotBound(revision, nowMicros) + deletionsMax * ballotMargin;
 }
 
-/**
- * The highest restored revision that new revisions are guaranteed to exceed. Higher revisions can still be
- * restored, but without that guarantee.
- */
-export const restorableRevisionMax: number = revisionFloor(boundMax) - 1;
+/** The highest revision that a cluster can continue from. */
+export const restorableRevisionMax: number = revisionFloor(Math.floor((roundMax * 15) / 16)) - 1;

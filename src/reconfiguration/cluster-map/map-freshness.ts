@@ -15,14 +15,19 @@ import type { MapFetcher } from './map-fetcher.ts';
 
 export interface MapFreshnessDependencies extends Pick<NodeContext, 'env' | 'layout'> {
   readonly config: { readonly heartbeat: { readonly intervalMs: number } };
-  readonly peers: Pick<Peers, 'isUp' | 'link' | 'heartbeatAgoMs'>;
+  readonly peers: Pick<Peers, 'isUp' | 'link' | 'heartbeatAgoMs' | 'onViewChange'>;
   readonly fetcher: Pick<MapFetcher, 'learnFrom'>;
   readonly confirmMap: ConfirmMap;
 }
 
 /** A confirmation asks every member, so the pause between two of them grows with the cluster. */
 const pauseMsPerMember = 1;
+/** A node that is cut off can't learn of a revocation, so it trusts its permissions only for this long. */
+const cutOffMsMax = 24 * 3_600_000;
 
+const expired = staleMap(
+  'this node has been cut off from the voters for a day, so its permissions may have been revoked. Reconnect it, or run "kindred cluster recover"',
+);
 const cutOff = staleMap("this node can't reach enough members to know the current buckets and permissions");
 const behind = staleMap('this node has not received the current buckets and permissions yet');
 const unanswered = staleMap('too few members confirmed the current buckets and permissions in time');
@@ -32,9 +37,26 @@ export class MapFreshness {
   /** The confirmation that has not started yet. A running one may have asked a member before the caller's request arrived. */
   #queued: Promise<Failure | undefined> | undefined;
   #idle: Promise<unknown> = Promise.resolve();
+  #cutOffSinceMs: number | undefined;
 
   constructor(dependencies: MapFreshnessDependencies) {
     this.#deps = dependencies;
+    const { env, layout, peers } = dependencies;
+    const update = (): void => {
+      if (this.#lacksVoters((node) => !peers.isUp(node))) this.#cutOffSinceMs ??= env.clock.monotonicMs();
+      else this.#cutOffSinceMs = undefined;
+    };
+    peers.onViewChange(update);
+    layout.onChange(update);
+    update();
+  }
+
+  /** Returns a failure if this node's permissions are too old to grant access to keys. */
+  expiry(): Failure | undefined {
+    const sinceMs = this.#cutOffSinceMs;
+    return sinceMs !== undefined && this.#deps.env.clock.monotonicMs() - sinceMs >= cutOffMsMax
+      ? expired
+      : undefined;
   }
 
   /** Fetches the map from a connected peer that has a newer one. Never rejects. */

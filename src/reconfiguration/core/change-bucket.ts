@@ -16,7 +16,11 @@ import { machineCount } from '../../core/layout/machines.ts';
 import { classForNewBucket, lastClassOf } from '../../core/layout/region-classes.ts';
 import { regionCopiesText, replicationText } from '../../core/layout/regions.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
-import { ballotBound, restoredBallotBound } from '../../core/linearizable/revision-floor.ts';
+import {
+  ballotBound,
+  restorableRevisionMax,
+  restoredBallotBound,
+} from '../../core/linearizable/revision-floor.ts';
 import { beginChange, followedBy, type MapDraft } from './change-steps.ts';
 import { deletedWithNew } from './deleted-buckets.ts';
 import { gainsSecondRegion, regionCopiesProblem, withCopies, withSplitClasses } from './region-copies.ts';
@@ -174,6 +178,10 @@ export function deleteBucket(
 
 /** Returns a map under which all new revisions of linearizable keys exceed `revision`. See `revision-floor.ts`. */
 export function advanceRevisions(map: ClusterMap, revision: number, nowMicros: number): BucketChange {
+  if (revision > restorableRevisionMax) {
+    const reason = `the revision ${revision} is too high to continue from: the limit is ${restorableRevisionMax}`;
+    return rejected('request', reason);
+  }
   const roundsFrom = restoredBallotBound(revision, nowMicros);
   if (roundsFrom <= (map.roundsFrom ?? 0)) return { kind: 'unchanged' };
   const changed = withBuckets(map, (buckets) => buckets);

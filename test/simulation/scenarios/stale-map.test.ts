@@ -1,7 +1,7 @@
 /** A node that may have missed a cluster map sends clients elsewhere, instead of denying what that map has. */
 
 import { status } from '@grpc/grpc-js';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import type { AccessChange } from '../../../src/access/core/change-access.ts';
 import { newToken } from '../../../src/cli/new-token.ts';
 import type { ItemStatus } from '../../../src/gen/kindred/v1/types.ts';
@@ -153,4 +153,36 @@ test('a node that missed a policy neither rejects its tokens permanently nor ser
   cluster.hold(({ call }) => call.$case === 'tellMap');
   cluster.reconnect();
   await cluster.eventually(() => expect(cluster.get('n3', 'secret')).rejects.toThrow('UNAUTHENTICATED'));
+});
+
+test('a node that has been cut off for a day grants no access to keys, until it is back', async () => {
+  const cluster = await SimulatedCluster.start();
+  const { parts } = cluster.node('n3').server;
+  const identity = { name: 'anonymous', roles: ['admin'], certificates: [] };
+  const changes = [
+    { kind: 'identity', identity },
+    { kind: 'mode', mode: 'enforce' },
+  ] as const;
+  await cluster.wait(parts.reconfiguration.administration.changeAccess(changes, () => true));
+  const rights = parts.access.control.rightsOf({
+    authorization: undefined,
+    certificate: undefined,
+    address: '',
+  });
+  const rejectionsAfter = (hours: number) => {
+    const { clock } = parts.env;
+    const later = vi.spyOn(clock, 'monotonicMs').mockReturnValue(clock.monotonicMs() + hours * 3_600_000);
+    const kinds = (['read', 'administer'] as const).map(
+      (verb) => rights.rejection(verb, { kind: 'cluster' })?.kind,
+    );
+    later.mockRestore();
+    return kinds;
+  };
+  expect(rejectionsAfter(25)).toEqual([undefined, undefined]);
+  await cluster.cut('n3');
+  expect(rejectionsAfter(23)).toEqual([undefined, undefined]);
+  expect(rejectionsAfter(25)).toEqual(['stale-map', undefined]);
+  cluster.reconnect();
+  await cluster.settled();
+  expect(rejectionsAfter(25)).toEqual([undefined, undefined]);
 });

@@ -198,8 +198,9 @@ export interface Identity {
   /** The names of the identity's roles. An identity can have up to 16 roles. */
   roles: string[];
   /**
-   * Up to 16 certificate names that authenticate this identity. Each is a URI, a DNS name or a common name. You don't
-   * need to list a certificate that was created with `kindred certs client NAME`.
+   * Up to 16 names that authenticate this identity. Each is a certificate's URI, DNS name or common name, or `jwt:`
+   * followed by the subject of an identity provider's tokens. You don't need to list a certificate that was created with
+   * `kindred certs client NAME`.
    */
   certificates: string[];
   /** The rate limits of the identity. Default: no limits. */
