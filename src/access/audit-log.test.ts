@@ -36,7 +36,14 @@ test('rate-limits rejected writes, but logs every executed write', () => {
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const path = join(folder, 'audit.jsonl');
   const audit = new AuditLog({ env: new FakeEnv(), log: silentLogger() }, { path, node: 'n1', writes: true });
-  const write = { event: 'write', method: 'Put', identity: 'a', bucket: 'default', key: 'k' } as const;
+  const write = {
+    event: 'write',
+    method: 'Put',
+    identity: 'a',
+    bucket: 'default',
+    key: 'k',
+    outcome: 'unknown',
+  } as const;
   for (const code of ['OK', 'PERMISSION_DENIED', 'ABORTED'])
     for (let count = 0; count < 150; count++) audit.record({ ...write, code });
   audit.stop();

@@ -51,6 +51,12 @@ export type AuditEvent =
       readonly key: string;
       /** The name of the gRPC status code. */
       readonly code: string;
+      /** What happened to the data. `replayed` means that an earlier attempt was applied. */
+      readonly outcome: 'applied' | 'not-applied' | 'replayed' | 'unknown';
+      /** The new revision of a linearizable key. */
+      readonly revision?: number;
+      /** What a transaction does to the key. */
+      readonly verb?: string;
     };
 
 export interface AuditLogOptions {

@@ -61,7 +61,7 @@ test('an empty configuration is a single node with one replica', () => {
     recordCacheBytes: 992 * 1024 * 1024,
   });
   expect(config.timeouts.requestMsMax).toBe(10_000);
-  expect(config.log).toEqual({ level: 'info', format: 'json' });
+  expect(config.log).toEqual({ level: 'info', format: 'json', keys: false });
   expect(warnings).toEqual([]);
 });
 

@@ -219,8 +219,8 @@ export const settings = z.strictObject({
     /** What a write without a context does to an existing value: `overwrite`, `add-sibling` or `reject`. */
     blind_write: z.enum(['overwrite', 'add-sibling', 'reject']).default('overwrite'),
     /**
-     * The warning threshold for siblings. Once a key has this many siblings, the node logs the reads and writes of that key and counts
-     * them in its metrics.
+     * The warning threshold for siblings. Once a key has this many siblings, the node logs a warning, and counts the key's reads and
+     * writes in its metrics.
      */
     siblings_warn: integer(2, 1000).default(25),
     /**
@@ -373,7 +373,7 @@ export const settings = z.strictObject({
        * @default none
        */
       keys: text().optional(),
-      /** The claim that holds the name of the identity. */
+      /** The claim that holds the subject, which an identity must list. */
       identity_claim: text().default('sub'),
     }),
     /**
@@ -784,6 +784,8 @@ export const settings = z.strictObject({
      * @default `pretty` on a terminal, otherwise `json`
      */
     format: z.enum(['pretty', 'json']).optional(),
+    /** Whether the log names the key that a line is about, in Base64. By default, it names only the bucket. */
+    keys: z.boolean().default(false),
   }),
 });
 

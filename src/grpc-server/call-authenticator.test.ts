@@ -17,7 +17,7 @@ describe.for(['own', 'node'] as const)('HTTP/2: %s', (http2) => {
   async function start() {
     const verification = Promise.withResolvers<void>();
     let result: VerifiedToken | undefined;
-    const identities = [{ name: 'alice', roles: ['admin'], certificates: [] }];
+    const identities = [{ name: 'alice', roles: ['admin'], certificates: ['jwt:alice'] }];
     const observer = { rejected: vi.fn(), operationStarted() {}, bytesTransferred() {} };
     const access = new AccessControl(
       {
@@ -66,7 +66,7 @@ describe.for(['own', 'node'] as const)('HTTP/2: %s', (http2) => {
       keyValue.get({ key: { key: Buffer.from('other') } }, options),
     );
     await expect(oldest).rejects.toMatchObject({ code: status.RESOURCE_EXHAUSTED });
-    verify({ kind: 'valid', identity: 'alice', untilMicros });
+    verify({ kind: 'valid', subject: 'alice', untilMicros });
     await expect(Promise.all([put, ...others])).resolves.toHaveLength(1_024);
   });
 

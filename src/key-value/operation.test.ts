@@ -67,8 +67,9 @@ test('the audit log truncates the oversized key of a rejected write', async () =
     bucket: 'b'.repeat(64),
     key: 'k'.repeat(requestLimits.keyBytesMax),
     code: 'INVALID_ARGUMENT',
+    outcome: 'not-applied',
   };
-  const whole = { bucket: 'default', key: Buffer.from(key.key).toString(), code: 'OK' };
+  const whole = { bucket: 'default', key: Buffer.from(key.key).toString(), code: 'OK', outcome: 'applied' };
   expect(reported).toEqual([
     { ...write, ...cut },
     { ...write, ...whole },

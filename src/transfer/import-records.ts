@@ -30,6 +30,7 @@ import {
   StatusError,
 } from '../grpc-server/status.ts';
 import { codeText } from '../grpc-server/status-code.ts';
+import { auditWrite } from '../key-value/audit-write.ts';
 import { confirmedError, namedKey, UnknownBucketError } from '../key-value/named-key.ts';
 import { fromClient, type OperationDependencies } from '../key-value/operation.ts';
 import { agreedMicros } from '../key-value/request-time.ts';
@@ -316,6 +317,16 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
       const reported: Attempt = { ...attempt, mapVersion: mapVersion() };
       status = itemStatusOfError(withPath(result.reason, `records[${index}]`), reported, reportIncident);
     }
+    if (this.#deps.audit?.writes === true) {
+      const identity = this.#call.rights?.describe().identity ?? '';
+      const applied = result.status === 'fulfilled' && result.value === 'merged';
+      auditWrite(
+        this.#deps,
+        key,
+        { method: 'Import', identity },
+        status ? { failure: status } : { response: { applied } },
+      );
+    }
     const seconds = (env.clock.monotonicMs() - startedMs) / 1000;
     const [code, reason] = [codeText(status?.code ?? 0), reasonText(status?.detail?.reason ?? 0)];
     metrics.requestEnded('Import', buckets.has(bucket) ? bucket : '', '', code, reason, seconds);
@@ -353,8 +364,10 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     const { bucket, recordKey, record } = checked;
     const deadlineMs = this.#deadlineMs();
     if (bucket.conflictPolicy === 'linearizable') {
-      await this.#deps.revisions.pass(revisionOfContext({ clock: record.clock, dots: [], writtenAt: 0 }));
-      const node = forTransfer(this.#deps);
+      const revision = revisionOfContext({ clock: record.clock, dots: [], writtenAt: 0 });
+      await this.#deps.revisions.pass(revision, this.#call.rights);
+      // `#count` audits the record, under the caller's identity.
+      const node = { ...forTransfer(this.#deps), audit: undefined };
       const nowMicros = agreedMicros(this.#deps);
       return await importLinearizable({ bucket, recordKey, record, deadlineMs, node, nowMicros });
     }

@@ -102,5 +102,43 @@ test("a tenant can't advance the revisions of all buckets", async () => {
   const request = { bucket: 'own', minRevision: 1 };
   await expect(service.advanceRevisions(request, as(tenant))).rejects.toThrow('operate:*');
   await expect(service.deleteBucket({ name: 'own' }, as(tenant))).rejects.toThrow('operate:*');
+  await succeeds(admin, 'put -b own kept value');
+  const records = await succeeds(admin, 'export own');
+  expect(await run(tenant, 'import', records)).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('operate:*'),
+  });
   await expect(service.advanceRevisions({ minRevision: 9e15 }, as(admin))).rejects.toThrow('too high');
+});
+
+test('the audit log says what each write did to its key', async () => {
+  const teller = await identity('teller', 'all:*');
+  const { keyValue } = node.clients;
+  const key = { bucket: 'bank', key: Buffer.from('ann') };
+  const absent = { test: { $case: 'absent', value: true } } as const;
+  const put = { key, value: {}, condition: absent };
+  const once = { ...put, options: { requestId: Buffer.alloc(16, 1) } };
+  const { revision } = await keyValue.put(once, as(teller));
+  await keyValue.put(once, as(teller));
+  await keyValue.put(put, as(teller));
+  const mutations = [{ op: { $case: 'put', value: { key, value: {} } } } as const];
+  await keyValue.transact(
+    { mutations, checks: [{ key, test: { $case: 'condition', value: absent } }] },
+    as(teller),
+  );
+  const { revisions } = await keyValue.transact({ mutations }, as(teller));
+  const records = await succeeds(admin, 'export bank');
+  await succeeds(teller, 'delete -b bank --prefix ann');
+  await succeeds(teller, 'import', records);
+  await expect
+    .poll(() => audited('teller').filter(({ key }) => key === 'ann'))
+    .toMatchObject([
+      { method: 'Put', outcome: 'applied', revision },
+      { method: 'Put', outcome: 'replayed' },
+      { method: 'Put', outcome: 'not-applied' },
+      { method: 'Transact', verb: 'write', outcome: 'not-applied' },
+      { method: 'Transact', verb: 'write', outcome: 'applied', revision: revisions[0] },
+      { method: 'Delete', outcome: 'applied' },
+      { method: 'Import', outcome: 'applied' },
+    ]);
 });

@@ -42,6 +42,8 @@ export interface DeleteRangeDependencies {
 
 export interface DeleteRange extends NamedRange {
   readonly meter: ScanMeter;
+  /** The caller's identity, for the audit log. */
+  readonly identity: string;
   readonly dryRun: boolean;
   /** Values written or touched at or after this time, in microseconds since the Unix epoch, are kept. */
   readonly writtenBefore: number | undefined;
@@ -83,6 +85,7 @@ export function deleteRangeOf(
   return {
     ...named,
     meter: new ScanMeter(node, caller, named.range),
+    identity: caller.rights?.describe().identity ?? '',
     dryRun,
     writtenBefore: writtenBefore && microsOfTimestamp(writtenBefore, 'written_before'),
     keysPerSecondMax: keysPerSecondMax === 0 ? undefined : keysPerSecondMax,
@@ -269,8 +272,8 @@ class RangeDeletion {
     const { status, result } = await operations.execute(
       { id: 0, op: { $case: 'delete', value: request }, timeout: undefined },
       {
-        // Permissions were checked when the client started the operation.
-        caller: { kind: 'client', rights: undefined },
+        // The operation is stopped if its identity loses the permission.
+        caller: { kind: 'client', rights: undefined, identity: this.#range.identity },
         deadlineMs: node.env.clock.monotonicMs() + deleteMs,
         isRetry: false,
         fieldPrefix: '',

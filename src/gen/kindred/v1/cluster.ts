@@ -673,22 +673,20 @@ export interface ExportConfigurationResponse {
 
 /** A request to skip the revisions that another cluster has used. */
 export interface AdvanceRevisionsRequest {
-  /** The bucket that you are about to restore. It doesn't have to exist yet. Default: the `default` bucket. */
+  /** Ignored, because the call affects all buckets. */
   bucket: string;
   /**
    * The highest revision that you know of, such as the other cluster's `ExportConfigurationResponse.recent_revision`.
    * The cluster adds a safety margin to this number. It also enforces a minimum that is based on the current time.
    * Default: 0, in which case only the time-based minimum applies.
+   * The call rejects a number above about 4.2e15.
    */
   minRevision: number;
 }
 
 /** The result of advancing the revisions. */
 export interface AdvanceRevisionsResponse {
-  /**
-   * The new lower bound: every future revision is greater than this number. The bound is capped at about 3.9e15, even
-   * if `min_revision` is higher.
-   */
+  /** The new lower bound: every future revision is greater than this number. */
   revisionFloor: number;
 }
 
@@ -5098,7 +5096,7 @@ export const ClusterServiceDefinition = {
      * Ensures that all future revisions and fencing tokens of linearizable keys are greater than those issued by the
      * cluster that a backup came from. Call this method before you restore a linearizable bucket, even an empty one. The
      * call is safe to retry. It triggers leader elections in all linearizable buckets, so writes that are in flight may
-     * end with an unknown outcome. Requires the `operate` permission for the bucket.
+     * end with an unknown outcome. Requires the `operate` permission for all buckets.
      */
     advanceRevisions: {
       name: "AdvanceRevisions",
@@ -5183,7 +5181,7 @@ export interface ClusterServiceImplementation<CallContextExt = {}> {
    * Ensures that all future revisions and fencing tokens of linearizable keys are greater than those issued by the
    * cluster that a backup came from. Call this method before you restore a linearizable bucket, even an empty one. The
    * call is safe to retry. It triggers leader elections in all linearizable buckets, so writes that are in flight may
-   * end with an unknown outcome. Requires the `operate` permission for the bucket.
+   * end with an unknown outcome. Requires the `operate` permission for all buckets.
    */
   advanceRevisions(
     request: AdvanceRevisionsRequest,
@@ -5263,7 +5261,7 @@ export interface ClusterServiceClient<CallOptionsExt = {}> {
    * Ensures that all future revisions and fencing tokens of linearizable keys are greater than those issued by the
    * cluster that a backup came from. Call this method before you restore a linearizable bucket, even an empty one. The
    * call is safe to retry. It triggers leader elections in all linearizable buckets, so writes that are in flight may
-   * end with an unknown outcome. Requires the `operate` permission for the bucket.
+   * end with an unknown outcome. Requires the `operate` permission for all buckets.
    */
   advanceRevisions(
     request: DeepPartial<AdvanceRevisionsRequest>,
