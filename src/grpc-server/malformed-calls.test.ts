@@ -16,7 +16,7 @@ import { portForTest, stillWorks } from '../../test/support/grpc/connected-port.
 import { getRequest, rawCall } from '../../test/support/grpc/raw-call.ts';
 import { callHeaders, endHeaders, frameTypes, grpcMessage } from '../../test/support/grpc/raw-http2.ts';
 import { RawHttp2Client } from '../../test/support/grpc/raw-http2-client.ts';
-import { PipelineRequest, PutRequest } from '../gen/kindred/v1/kv.ts';
+import { BatchWriteRequest, PipelineRequest, PutRequest } from '../gen/kindred/v1/kv.ts';
 import { detailsTrailer, errorDetailOf } from './error-detail.ts';
 
 let port: ClientPort;
@@ -49,12 +49,6 @@ test('accepts headers up to the limit, and rejects larger ones with RESOURCE_EXH
     code: 8,
     detail: { reason: 10, field: 'metadata', writeOutcome: 1 },
   });
-  const huge = await failureOf(call(70_000));
-  expect([8, 13, 14]).toContain(huge.code);
-  const many: Record<string, string> = {};
-  for (let i = 0; i < 400; i++) many[`x-${i}`] = 'y'.repeat(30);
-  const response = await rawCall(port.address, many, grpcMessage(getRequest));
-  expect(response.grpcStatus === '8' || response.reset !== 0 || response.httpStatus === 431).toBe(true);
   await stillWorks(clients);
 });
 
@@ -73,7 +67,7 @@ test.each([
   ],
   ['a length of 4 GiB', grpcMessage(getRequest, 0, 0xffffffff), {}, ['8']],
   ['half a message', grpcMessage(getRequest, 0, 1000), {}, ['12', '13', '3', undefined]],
-  ['the compression flag without an encoding', grpcMessage(getRequest, 1), {}, ['0', '13', '12']],
+  ['the compression flag without an encoding', grpcMessage(getRequest, 1), {}, ['13']],
   ['gzip garbage', grpcMessage(Buffer.from('garbage'), 1), { 'grpc-encoding': 'gzip' }, ['13']],
   ['a gzip bomb', grpcMessage(gzipBomb, 1), { 'grpc-encoding': 'gzip' }, ['8']],
   ['an unknown encoding', grpcMessage(getRequest, 1), { 'grpc-encoding': 'nonsense' }, ['12']],
@@ -88,6 +82,11 @@ test.each([
 });
 
 const putRequest = PutRequest.encode(PutRequest.fromPartial({ key, value })).finish();
+const batchRequest = BatchWriteRequest.encode(
+  BatchWriteRequest.fromPartial({ mutations: [{ op: { $case: 'put', value: { key, value } } }] }),
+).finish();
+const twoTimeouts = { 'grpc-timeout': ['5S', '6S'] };
+const manyHeaders = Object.fromEntries(Array.from({ length: 130 }, (_, at) => [`x-${at}`, 'y']));
 const pipelineMessage = (bytes: number): Buffer =>
   grpcMessage(
     PipelineRequest.encode(
@@ -122,6 +121,33 @@ describe.each(['own', 'node'] as const)(
       ],
       ['a batch that is too large', 'BatchWrite', grpcMessage(Buffer.alloc(100_001)), {}, 8, 10],
       ['a pipeline whose first message is too large', 'Pipeline', pipelineMessage(100_001), {}, 8, 10],
+      [
+        'a batch that is compressed without an encoding',
+        'BatchWrite',
+        grpcMessage(batchRequest, 1),
+        {},
+        13,
+        21,
+      ],
+      [
+        'a pipeline that is compressed without an encoding',
+        'Pipeline',
+        pipelineMessage(1).fill(1, 0, 1),
+        {},
+        13,
+        21,
+      ],
+      ['unknown flags', 'BatchWrite', grpcMessage(batchRequest, 2), { 'grpc-encoding': 'gzip' }, 13, 21],
+      ['a pipeline that ends within a message', 'Pipeline', pipelineMessage(1).subarray(0, -3), {}, 13, 21],
+      ['a pipeline that ends within a prefix', 'Pipeline', pipelineMessage(1).subarray(0, 2), {}, 13, 21],
+      ['the method GET', 'Put', grpcMessage(putRequest), { ':method': 'GET' }, 13, 21],
+      ['JSON', 'Put', grpcMessage(putRequest), { 'content-type': 'application/grpc+json' }, 13, 21],
+      ['gRPC-Web', 'Put', grpcMessage(putRequest), { 'content-type': 'application/grpc-web' }, 13, 21],
+      ['a malformed timeout', 'Put', grpcMessage(putRequest), { 'grpc-timeout': 'x' }, 13, 21],
+      ['a negative timeout', 'BatchWrite', grpcMessage(batchRequest), { 'grpc-timeout': '-1S' }, 13, 21],
+      ['two timeouts', 'Put', grpcMessage(putRequest), twoTimeouts, 13, 21],
+      ['a huge header', 'Put', grpcMessage(putRequest), { 'x-pad': 'a'.repeat(70_000) }, 8, 10],
+      ['too many headers', 'Put', grpcMessage(putRequest), manyHeaders, 8, 10],
       ['an unknown method', 'Append', grpcMessage(putRequest), {}, 12, 21],
     ] as const)('%s', async (_, method, body, headers, code, reason) => {
       await start({ http2, messageBytesMax: 100_000 });
@@ -130,6 +156,7 @@ describe.each(['own', 'node'] as const)(
       expect(response).toMatchObject({
         grpcStatus: String(code),
         pushback: '-1',
+        encodings: 'identity,deflate,gzip',
         detail: { reason, writeOutcome: 1, safeToRetry: true },
       });
       expect(port.observed).toEqual(method === 'Append' ? [] : [`${method} rejected ${code} ${reason}`]);
@@ -137,6 +164,16 @@ describe.each(['own', 'node'] as const)(
       const repeated = await rawCall(port.address, { ...path, 'grpc-previous-rpc-attempts': '1' }, body);
       expect(repeated).toMatchObject({ grpcStatus: '10', detail: { reason, writeOutcome: 2 } });
       expect(port.coordination.writes).toBe(0);
+    });
+
+    test.each([
+      [{ ':method': 'GET' }, 405],
+      [{ 'content-type': 'application/grpc+json' }, 415],
+      [{ 'content-type': 'application/grpc; charset=utf-8' }, 200],
+    ])('the HTTP status of a call with %o is %i', async (headers, httpStatus) => {
+      await start({ http2 });
+      const response = await rawCall(port.address, headers, grpcMessage(getRequest));
+      expect(response).toMatchObject({ httpStatus, grpcStatus: httpStatus === 200 ? '0' : '13' });
     });
 
     test('a read has no outcome', async () => {

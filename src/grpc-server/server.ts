@@ -35,7 +35,7 @@ import { authenticatedStreams } from './transports/authenticated-streams.ts';
 import { intakeInterceptor } from './transports/grpc-js-intake.ts';
 import { grpcJsStreams } from './transports/grpc-js-stream.ts';
 import { InProcessTransport } from './transports/in-process.ts';
-import { type NodeHttp2Dependencies, serveNodeHttp2 } from './transports/node-http2.ts';
+import { type NodeHttp2Dependencies, raiseHeaderLimits, serveNodeHttp2 } from './transports/node-http2.ts';
 import {
   keepaliveMs,
   keepaliveTimeoutMs,
@@ -283,6 +283,7 @@ function nodeCarrier(
   calls: Pick<NodeHttp2Dependencies, 'routes' | 'authenticator' | 'addressee' | 'endStreamsOf'>,
   options: ServerOptions,
 ): Carrier {
+  raiseHeaderLimits(grpc);
   const injector = grpc.createConnectionInjector(ServerCredentials.createInsecure());
   serveNodeHttp2(grpc, { env, uploads, ...calls }, options);
   return {

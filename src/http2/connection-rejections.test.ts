@@ -84,7 +84,7 @@ test('an endless header block closes the connection', async () => {
   expect(server.served).toEqual([]);
 });
 
-test('rejects a header compression bomb and keeps the connection open', async () => {
+test('marks a header compression bomb as too large and keeps the connection open', async () => {
   await server.start();
   const client = new RawHttp2Client(server.port);
   const long = Buffer.concat([
@@ -93,14 +93,14 @@ test('rejects a header compression bomb and keeps the connection open', async ()
     Buffer.alloc(10_000, 0xbe),
   ]);
   client.send(frameTypes.headers, endHeaders | endStream, 1, Buffer.concat([callHeaders('/a'), long]));
-  await expect.poll(() => client.resetCode(1)).toBe(errorCodes.enhanceYourCalm);
+  expect((await server.request(0)).isTooLarge).toBe(true);
   const more = Array.from({ length: 200 }, (_, i): [string, string] => [`x-${i}`, 'y']);
   client.send(frameTypes.headers, endHeaders | endStream, 3, callHeaders('/a', more));
-  await expect.poll(() => client.resetCode(3)).toBe(errorCodes.enhanceYourCalm);
-  // The table keeps the entries from the rejected block.
+  expect((await server.request(1)).isTooLarge).toBe(true);
+  // The table keeps the entries from the oversized block.
   const block = Buffer.concat([callHeaders('/b'), Buffer.from([0xbe])]);
   client.send(frameTypes.headers, endHeaders | endStream, 5, block);
-  expect((await server.request(0)).path).toBe('/b');
+  expect((await server.request(2)).path).toBe('/b');
 });
 
 test.each([

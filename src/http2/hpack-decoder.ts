@@ -7,7 +7,12 @@ import { DynamicTable, staticTable, tableBytesMax } from './hpack-table.ts';
 
 /** SETTINGS_MAX_HEADER_LIST_SIZE. Each field counts as its length plus 32 bytes. */
 export const listBytesMax: number = 64 * 1024;
-const fieldsMax = 128;
+export const fieldsMax = 128;
+
+/** A small block can expand to a huge list by repeatedly referencing a long field, so don't join or copy the fields of such a list. */
+export function isTooLarge(fields: readonly HeaderField[]): boolean {
+  return fields.length > fieldsMax || fields.reduce((bytes, { size }) => bytes + size, 0) > listBytesMax;
+}
 
 export class HpackDecoder {
   readonly #table = new DynamicTable();
@@ -22,27 +27,27 @@ export class HpackDecoder {
    * dynamic table in sync with the peer. Throws ConnectionError if the block is malformed.
    */
   decode(bytes: Buffer, start: number, end: number): HeaderField[] | undefined {
+    const fields = this.decodeAll(bytes, start, end);
+    return isTooLarge(fields) ? undefined : fields;
+  }
+
+  /** Like `decode`, but ignores the limits. The result has at most one field for each byte of the block. */
+  decodeAll(bytes: Buffer, start: number, end: number): HeaderField[] {
     this.#bytes = bytes;
     this.#at = start;
     this.#end = end;
     const fields: HeaderField[] = [];
-    let listBytes = 0;
-    let count = 0;
     while (this.#at < end) {
       const first = bytes[this.#at] as number;
       if ((first & 0xe0) === 0x20) {
         // 4.2: a table size update must precede the fields.
-        if (count > 0) throw compressionError('table size update after a header field');
+        if (fields.length > 0) throw compressionError('table size update after a header field');
         this.#resize();
         continue;
       }
-      const field = first >= 0x80 ? this.#indexed() : this.#literal(first);
-      listBytes += field.size;
-      count++;
-      // A small block can expand to a huge list by repeatedly referencing a long field, so stop collecting fields at the limits.
-      if (listBytes <= listBytesMax && count <= fieldsMax) fields.push(field);
+      fields.push(first >= 0x80 ? this.#indexed() : this.#literal(first));
     }
-    return listBytes <= listBytesMax && count <= fieldsMax ? fields : undefined;
+    return fields;
   }
 
   /** Reads a dynamic table size update (6.3). */

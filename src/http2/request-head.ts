@@ -4,7 +4,7 @@
 
 import { RenewedMap } from '../core/renewed-map.ts';
 import type { HeaderField } from './header-field.ts';
-import type { HpackDecoder } from './hpack-decoder.ts';
+import { type HpackDecoder, isTooLarge } from './hpack-decoder.ts';
 
 export interface RequestHead {
   readonly fields: readonly HeaderField[];
@@ -12,6 +12,8 @@ export interface RequestHead {
   /** Empty for CONNECT. */
   readonly path: string;
   readonly contentLength: number | undefined;
+  /** Set if the fields exceed the decoder's limits. The server must reject such a request before it does anything else. */
+  readonly isTooLarge?: true;
   /** A slot in which the server caches how to serve requests with these headers. */
   plan?: unknown;
   /** A slot in which the server caches the credentials in these headers. */
@@ -19,8 +21,6 @@ export interface RequestHead {
   /** A slot in which the server caches whether requests with these headers are meant for it. */
   isForThisNode?: boolean;
 }
-
-export type HeaderError = 'too-large' | 'malformed';
 
 /** Longer blocks are not cached. */
 const blockBytesMax = 512;
@@ -39,7 +39,7 @@ export class HeadReader {
     this.#decoder = decoder;
   }
 
-  read(bytes: Buffer, start: number, end: number): RequestHead | HeaderError {
+  read(bytes: Buffer, start: number, end: number): RequestHead | 'malformed' {
     const decoder = this.#decoder;
     if (this.#generation !== decoder.generation) {
       this.#generation = decoder.generation;
@@ -49,10 +49,10 @@ export class HeadReader {
     const key = isShort ? bytes.toString('latin1', start, end) : '';
     const known = this.#known.get(key);
     if (known !== undefined) return known;
-    const fields = decoder.decode(bytes, start, end);
-    if (fields === undefined) return 'too-large';
+    const fields = decoder.decodeAll(bytes, start, end);
     const head = headOf(fields);
     if (head === undefined) return 'malformed';
+    if (isTooLarge(fields)) return { ...head, isTooLarge: true };
     // Don't cache a block that changed the table, because it would decode differently the next time.
     if (isShort && this.#generation === decoder.generation) {
       if (this.#known.size >= blocksMax) this.#known.clear();

@@ -65,13 +65,13 @@ export class ServerConnection extends Connection {
     // 6.8: the GOAWAY already excluded this stream.
     if (id > this.servedUntil) return;
     if (this.streams.size >= this.#streamsMax) this.#reject(id, errorCodes.refusedStream);
-    else if (head === 'too-large') this.#reject(id, errorCodes.enhanceYourCalm);
     else if (head === 'malformed' || dependsOnItself || (endStream && (head.contentLength ?? 0) > 0)) {
       this.#reject(id, errorCodes.protocol);
     } else this.#open(id, head, endStream);
   }
 
   #open(id: number, head: RequestHead, endStream: boolean): void {
+    if (head.isTooLarge) this.guard.reset(this.nowMs);
     const stream = new Http2Stream(this, id, this.sendWindow, head.contentLength);
     this.streams.set(id, stream);
     this.life.busy();

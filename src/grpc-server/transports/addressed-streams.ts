@@ -2,10 +2,13 @@
  * Rejects calls that are meant for another node or cluster. A client names its cluster in each call, and also the node in each call to a
  * discovered address, because gRPC can reconnect silently and the address can then lead somewhere else. The check comes before
  * authentication, so that a node of another cluster doesn't fail the call permanently for its token.
+ *
+ * Calls with oversized headers are rejected even before that, because the later steps copy the headers.
  */
 
 import type { StatusObject } from '@grpc/grpc-js';
-import type { Failure } from '../../core/failure.ts';
+import { type Failure, grouped } from '../../core/failure.ts';
+import { fieldsMax, listBytesMax } from '../../http2/hpack-decoder.ts';
 import type { ServeStream } from '../../http2/server-connection.ts';
 import type { CallFailures } from '../call-failures.ts';
 import { failureBlock, failureHeaders } from '../failure-block.ts';
@@ -15,6 +18,15 @@ import { headerOf, type ServeNodeStream } from './authenticated-streams.ts';
 
 /** The header that holds the `PlacementNode.identity` of the node that a call is meant for. */
 export const identityHeader = 'kindred-identity';
+
+/** HTTP/2 adds this to the length of each field in a list. */
+const fieldOverheadBytes = 32;
+const oversizedHeaders: Failure = {
+  kind: 'invalid',
+  reason: 'too-large',
+  field: 'metadata',
+  problem: `the request headers exceed ${fieldsMax} fields or ${grouped(listBytesMax)} bytes. Send a smaller token or fewer headers`,
+};
 
 export interface Addressee {
   /** The node's `ProbeResponse.identity`, in decimal. */
@@ -30,7 +42,7 @@ export interface Addressee {
 export function addressedStreams(node: Addressee, serve: ServeStream): ServeStream {
   return (stream, head, connection) => {
     if (head.isForThisNode !== true) {
-      const status = rejection(node, head.path, (name) => headerOf(head, name));
+      const status = rejection(node, head.path, (name) => headerOf(head, name), head.isTooLarge === true);
       if (status !== undefined) {
         stream.respond(failureBlock(status), true);
         return;
@@ -42,9 +54,15 @@ export function addressedStreams(node: Addressee, serve: ServeStream): ServeStre
   };
 }
 
-export function addressedNodeStreams(node: Addressee, serve: ServeNodeStream): ServeNodeStream {
-  return (stream, headers) => {
-    const status = rejection(node, headers[':path'] ?? '', (name) => headers[name]);
+/** Returns a listener for the `stream` event. `raw` has a name and a value for each header. */
+export function addressedNodeStreams(
+  node: Addressee,
+  serve: ServeNodeStream,
+): (...event: [...Parameters<ServeNodeStream>, flags: number, raw?: readonly string[]]) => void {
+  return (stream, headers, _flags, raw = []) => {
+    const listBytes = raw.reduce((bytes, { length }) => bytes + length + fieldOverheadBytes / 2, 0);
+    const isTooLarge = raw.length > 2 * fieldsMax || listBytes > listBytesMax;
+    const status = rejection(node, headers[':path'] ?? '', (name) => headers[name], isTooLarge);
     if (status === undefined) {
       serve(stream, headers);
       return;
@@ -60,11 +78,12 @@ function rejection(
   node: Addressee,
   path: string,
   header: (name: string) => unknown,
+  isTooLarge: boolean,
 ): StatusObject | undefined {
-  const failure = node.unavailable?.() ?? mismatch(node, header);
+  const failure = isTooLarge ? oversizedHeaders : (node.unavailable?.() ?? mismatch(node, header));
   if (failure === undefined) return undefined;
   const method = node.routes.get(path)?.method;
-  if (method?.alwaysOn === true) return undefined;
+  if (method?.alwaysOn === true && !isTooLarge) return undefined;
   return node.failures.rejectCaller(method, failure, Number(header(previousAttemptsHeader)) > 0);
 }
 

@@ -12,7 +12,7 @@ import type { RequestHead } from '../../http2/request-head.ts';
 import type { ServeStream } from '../../http2/server-connection.ts';
 import type { Http2Stream, Session, StreamReceiver } from '../../http2/stream.ts';
 import type { RejectUnread } from '../incoming-call.ts';
-import { completeStatus, shortenTimeout } from './grpc-js-headers.ts';
+import { completeStatus, headerRejection, shortenTimeout } from './grpc-js-headers.ts';
 import type { MessageIntake } from './message-intake.ts';
 
 /** Private members of grpc-js. `server.test.ts` fails if one is removed. */
@@ -24,6 +24,11 @@ export function grpcJsStreams(server: Server, rejectUnread: RejectUnread): Serve
   const internals = server as unknown as GrpcJsInternals;
   return (stream, head, session) => {
     const request = headersOf(head);
+    const rejection = headerRejection(request, rejectUnread);
+    if (rejection !== undefined) {
+      stream.respond(encodeFields(fieldsOf(rejection)), true);
+      return;
+    }
     const adapted = new GrpcJsStream(stream, session, (response) =>
       completeStatus(response, request, adapted, rejectUnread),
     );
@@ -148,7 +153,6 @@ function headersOf({ fields }: RequestHead): Record<string, string> {
 const onceOnly: ReadonlySet<string> = new Set([
   'content-type',
   'content-length',
-  'grpc-timeout',
   'te',
   'user-agent',
   'authorization',

@@ -9,7 +9,7 @@ import { status } from '@grpc/grpc-js';
 import type { Env } from '../../env/env.ts';
 import { initialWindow } from '../../http2/frame.ts';
 import { prefixBytes } from '../../http2/grpc-framing.ts';
-import { secondMessage, tooLargeMessage } from '../grpc-protocol.ts';
+import { missingEncoding, secondMessage, tooLargeMessage } from '../grpc-protocol.ts';
 import { evictionProblem, type RequestMemory } from '../request-memory.ts';
 import { needsReservation, Upload, type UploadingCall } from '../upload.ts';
 
@@ -186,11 +186,15 @@ export class MessageIntake implements UploadingCall {
       );
     if (!isStream && pending > wholeBytes) return this.#reject(status.UNIMPLEMENTED, secondMessage);
     if (this.#hasEnded && pending < wholeBytes) {
+      if (isStream && pending > 0) return this.#reject(status.INTERNAL, 'The stream ended within a message');
       this.close();
       this.#call.halfClosed();
       return false;
     }
-    const isCompressed = encoding !== 'identity' && pending > 0 && this.#buffer[this.#start] === 1;
+    const flag = pending > 0 ? (this.#buffer[this.#start] as number) : 0;
+    const isCompressed = flag !== 0;
+    if (isCompressed && encoding === 'identity') return this.#reject(status.INTERNAL, missingEncoding);
+    if (flag > 1) return this.#reject(status.INTERNAL, `Received a message with the unknown flags ${flag}`);
     const isLarge = this.#expands || needsReservation(pending, wholeBytes);
     // Decoding adds to the backlog, so even a message that has its reservation gets back in line.
     const yields = isStream && pending >= wholeBytes && memory.isBacklogged;

@@ -7,22 +7,23 @@ import {
   type OutgoingHttpHeaders,
   type ServerHttp2Session,
   type ServerHttp2Stream,
+  type ServerOptions,
 } from 'node:http2';
-import { type Server, status } from '@grpc/grpc-js';
+import type { Server } from '@grpc/grpc-js';
 import { type UploadBudget, uploadWindow } from '../../core/admission/upload-window.ts';
 import { slotOf } from '../../env/connection-slots.ts';
 import type { Env } from '../../env/env.ts';
 import { endWhenOld } from '../../http2/connection-age.ts';
 import { initialWindow, windowMax } from '../../http2/frame.ts';
+import { fieldsMax, listBytesMax } from '../../http2/hpack-decoder.ts';
 import { connectionWindow } from '../../http2/receive-window.ts';
 import type { CallAuthenticator } from '../call-authenticator.ts';
-import { responseHeaders } from '../failure-block.ts';
-import { missingEncoding, timeoutMsOf } from '../grpc-protocol.ts';
+import { timeoutMsOf } from '../grpc-protocol.ts';
 import type { CallRoutes, RejectUnread } from '../incoming-call.ts';
 import { type Addressee, addressedNodeStreams } from './addressed-streams.ts';
 import { authenticatedNodeStreams, type ServeNodeStream } from './authenticated-streams.ts';
 import { setDeadline } from './grpc-js-call.ts';
-import { completeStatus, shortenTimeout } from './grpc-js-headers.ts';
+import { completeStatus, headerRejection, shortenTimeout } from './grpc-js-headers.ts';
 import {
   ageGraceMs,
   type OwnConnectionsDependencies,
@@ -35,9 +36,20 @@ export interface NodeHttp2Dependencies extends OwnConnectionsDependencies {
   readonly addressee: Addressee;
 }
 
-/** A private member of grpc-js. `server.test.ts` fails if it is removed. */
+/** Private members of grpc-js. The server's tests fail if one is removed. */
 interface GrpcInternals {
   readonly http2Servers: ReadonlyMap<Http2Server, unknown>;
+  readonly commonServerOptions: ServerOptions;
+}
+
+/**
+ * node:http2 resets a stream whose headers exceed its limits, so they must be higher than those that fail a call with a status. Call this
+ * before creating the connection injector.
+ */
+export function raiseHeaderLimits(grpc: Server): void {
+  const options = (grpc as unknown as GrpcInternals).commonServerOptions;
+  options.maxHeaderListPairs = 16 * fieldsMax;
+  options.settings = { ...options.settings, maxHeaderListSize: 2 * listBytesMax };
 }
 
 /** Adds authentication and connection limits to grpc-js. Call this after creating the connection injector. */
@@ -60,6 +72,14 @@ export function serveNodeHttp2(
     http2.removeAllListeners('stream');
     const serve: ServeNodeStream = (stream, headers) => {
       const { env, routes } = dependencies;
+      const rejection = headerRejection(headers, routes.rejectUnread);
+      if (rejection !== undefined) {
+        // Ignore stream errors, because the call is already over.
+        stream.on('error', () => {}).respond(rejection, { endStream: true });
+        // node:http2 closes a stream automatically only if nothing has read from it.
+        if (stream.readableFlowing === true) stream.close();
+        return;
+      }
       const isCompressed = (headers['grpc-encoding'] ?? 'identity') !== 'identity';
       if (!isCompressed && routes.unary.has(headers[':path'] ?? '')) correctUnaryCall(stream, headers, env);
       shortenTimeout(headers);
@@ -129,12 +149,4 @@ function correctUnaryCall(stream: ServerHttp2Stream, headers: IncomingHttpHeader
     delete headers['grpc-timeout'];
     setDeadline(stream, clock.wallMicros() / 1000 + timeoutMs);
   }
-  // grpc-js ignores the compression flag of a call that has no encoding.
-  stream.prependOnceListener('data', (bytes: Buffer) => {
-    if (bytes[0] === 0 || stream.headersSent || stream.closed || stream.destroyed) return;
-    const failure = { 'grpc-status': status.INTERNAL, 'grpc-message': missingEncoding };
-    stream.respond({ ...responseHeaders, ...failure }, { endStream: true });
-    // Closing the stream keeps grpc-js from executing the request.
-    stream.close();
-  });
 }

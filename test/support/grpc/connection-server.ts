@@ -7,6 +7,7 @@ import type { Env } from '../../../src/env/env.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
 import type { Connection, ConnectionOptions } from '../../../src/http2/connection.ts';
 import { encodeFields } from '../../../src/http2/hpack-encoder.ts';
+import type { RequestHead } from '../../../src/http2/request-head.ts';
 import { ServerConnection } from '../../../src/http2/server-connection.ts';
 import type { Http2Stream } from '../../../src/http2/stream.ts';
 import { callHeaders, endHeaders, endStream, frameTypes } from './raw-http2.ts';
@@ -16,6 +17,7 @@ import type { RawHttp2Client } from './raw-http2-client.ts';
 export interface Served {
   readonly stream: Http2Stream;
   readonly path: string;
+  readonly isTooLarge: true | undefined;
   bytes: number;
   halfClosed: boolean;
   over: number | undefined;
@@ -61,8 +63,8 @@ export class ConnectionServer {
     uploads: UploadBudget,
     options: Partial<ConnectionOptions>,
   ): Connection {
-    const serve = (stream: Http2Stream, { path }: { readonly path: string }): void => {
-      const one: Served = { stream, path, bytes: 0, halfClosed: false, over: undefined };
+    const serve = (stream: Http2Stream, { path, isTooLarge }: RequestHead): void => {
+      const one: Served = { stream, path, isTooLarge, bytes: 0, halfClosed: false, over: undefined };
       this.served.push(one);
       stream.receiver = {
         body(bytes) {

@@ -13,6 +13,8 @@ export interface RawResponse {
   /** The value of `grpc-retry-pushback-ms`. */
   readonly pushback: string | undefined;
   readonly detail: ErrorDetail | undefined;
+  /** The value of `grpc-accept-encoding`. */
+  readonly encodings: string | undefined;
 }
 
 /** Sends a gRPC call as a raw HTTP/2 request and returns the result. */
@@ -22,24 +24,29 @@ export async function rawCall(
   sent: Uint8Array | undefined,
   settings: Http2Settings = {},
 ): Promise<RawResponse> {
-  const session = connectHttp2(`http://${address}`, { settings });
+  const session = connectHttp2(`http://${address}`, { settings, maxSendHeaderBlockLength: 2 ** 20 });
   session.on('error', () => {});
   try {
     return await new Promise<RawResponse>((resolve) => {
-      const stream = session.request({
-        ':method': 'POST',
-        ':path': '/kindred.v1.KeyValueService/Get',
-        'content-type': 'application/grpc',
-        te: 'trailers',
-        ...headers,
-      });
+      const stream = session.request(
+        {
+          ':method': 'POST',
+          ':path': '/kindred.v1.KeyValueService/Get',
+          'content-type': 'application/grpc',
+          te: 'trailers',
+          ...headers,
+        },
+        { endStream: false },
+      );
       let httpStatus: number | undefined;
       let grpcStatus: string | undefined;
       let message = '';
       let pushback: string | undefined;
       let detail: ErrorDetail | undefined;
+      let encodings: string | undefined;
       const take = (received: Record<string, unknown>): void => {
         if (received[':status'] !== undefined) httpStatus = Number(received[':status']);
+        encodings ??= received['grpc-accept-encoding'] as string | undefined;
         if (received['grpc-status'] !== undefined) {
           grpcStatus = String(received['grpc-status']);
           message = decodeURI(String(received['grpc-message'] ?? ''));
@@ -55,7 +62,16 @@ export async function rawCall(
         body += data.toString('latin1');
       });
       stream.on('close', () =>
-        resolve({ httpStatus, grpcStatus, message, body, reset: stream.rstCode, pushback, detail }),
+        resolve({
+          httpStatus,
+          grpcStatus,
+          message,
+          body,
+          reset: stream.rstCode,
+          pushback,
+          detail,
+          encodings,
+        }),
       );
       if (sent === undefined) stream.end();
       else stream.end(sent);
