@@ -69,7 +69,22 @@ function httpStatusOf(error: RpcError): number {
 
 const invalid = [status.INVALID_ARGUMENT, ErrorReason.ERROR_REASON_INVALID_REQUEST] as const;
 const tooLarge = [status.RESOURCE_EXHAUSTED, ErrorReason.ERROR_REASON_TOO_LARGE] as const;
-type RejectionStatus = 400 | 401 | 403 | 404 | 405 | 408 | 412 | 413 | 415 | 417 | 429 | 431 | 501 | 503;
+type RejectionStatus =
+  | 400
+  | 401
+  | 403
+  | 404
+  | 405
+  | 408
+  | 409
+  | 412
+  | 413
+  | 415
+  | 417
+  | 429
+  | 431
+  | 501
+  | 503;
 const causeByStatus: Readonly<Record<RejectionStatus, readonly [status, ErrorReason]>> = {
   400: invalid,
   401: [status.UNAUTHENTICATED, ErrorReason.ERROR_REASON_UNSPECIFIED],
@@ -77,6 +92,7 @@ const causeByStatus: Readonly<Record<RejectionStatus, readonly [status, ErrorRea
   404: [status.NOT_FOUND, ErrorReason.ERROR_REASON_UNSPECIFIED],
   405: invalid,
   408: [status.DEADLINE_EXCEEDED, ErrorReason.ERROR_REASON_UNSPECIFIED],
+  409: [status.FAILED_PRECONDITION, ErrorReason.ERROR_REASON_CONFLICT],
   412: [status.FAILED_PRECONDITION, ErrorReason.ERROR_REASON_CONFLICT],
   413: tooLarge,
   415: invalid,

@@ -195,14 +195,23 @@ describe('values', () => {
     expect(header(await send('PUT', 'default/split', new Uint8Array([255]), seen), 'kindred-versions')).toBe(
       '2',
     );
-    const conflict = await get('default/split');
+    const conflict = await get('default/split?on-conflict=all');
     const context = header(conflict, 'kindred-context');
     expect([conflict.status, await conflict.json()]).toMatchObject([
       300,
       { state: 'conflict', context, versions: [{ deleted: true }, { value: { base64: '/w==' } }] },
     ]);
-    const failed = await get('default/split?on-conflict=fail');
-    expect([failed.status, header(failed, 'kindred-context')]).toEqual([409, context]);
+    expect((await get('default/split?format=json')).status).toBe(300);
+    expect(await (await get('default/split')).json()).toMatchObject({
+      status: 409,
+      context,
+      versions: [{}, {}],
+    });
+    for (const query of ['', '?on-conflict=fail', '?format=json&on-conflict=fail']) {
+      const failed = await get(`default/split${query}`);
+      expect([failed.status, header(failed, 'kindred-context')]).toEqual([409, context]);
+      expect(await failed.json()).toMatchObject({ reason: 'CONFLICT' });
+    }
     await send('PUT', 'default/split', 'b', { 'Kindred-Context': context });
     expect(await (await get('default/split?format=json')).json()).toMatchObject({
       state: 'found',

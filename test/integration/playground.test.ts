@@ -131,7 +131,7 @@ test('a cut separates the nodes in both directions, even after a restart, and le
   await untilViews('n1: n2 up, n3 failed', 'n2: n1 up, n3 failed');
   await cluster.type('heal', /the network is whole/);
   await untilHealthy();
-  await expect.poll(async () => (await fetch(keyUrl(key))).status, patiently).toBe(300);
+  await expect.poll(async () => (await fetch(keyUrl(key))).status, patiently).toBe(409);
   await untilEvent('You healed the network', /found 2 siblings/);
 });
 

@@ -5,6 +5,8 @@ import { type GetResponse, GetResponse_State, KeyValueServiceDefinition } from '
 import { ConflictMode, type ConsistencyLevel } from '../../gen/kindred/v1/types.ts';
 import { timestampText } from '../../grpc-server/protobuf-time.ts';
 import type { Exchange } from '../exchange.ts';
+import { problemContentType, problemOf } from '../problem.ts';
+import { traceError } from '../request-span.ts';
 import { unaryRpc } from '../rpc.ts';
 import { matches } from './conditions.ts';
 import { crdtJson, stateJson, stateSchema } from './key-json.ts';
@@ -44,7 +46,7 @@ const query = {
     .openapi({ description: "Weaker levels to try in order if the requested level can't be met." }),
   'on-conflict': choice(
     conflictModes,
-    'Whether to list all siblings, return the latest, or fail. Default: `all`.',
+    'Whether to list all siblings, return the latest, or fail. By default, the read fails and lists them, unless `format` is `json`.',
   ),
   format: z
     .enum(['raw', 'json'])
@@ -86,13 +88,22 @@ export const getKey: Route = route(
         ],
         { '*/*': undefined, 'application/octet-stream': binarySchema },
       ),
-      300: described('The key has siblings.', ['Kindred-Context'], { 'application/json': stateSchema }),
+      300: described(
+        'The key has siblings, and `on-conflict` is `all` or `format` is `json`.',
+        ['Kindred-Context'],
+        {
+          'application/json': stateSchema,
+        },
+      ),
       304: described('The key matches `If-None-Match`.', ['Kindred-Context', 'ETag']),
       404: problem(
         "The key is absent. If `reason` is `BUCKET_UNKNOWN`, the bucket doesn't exist.",
         'Kindred-Context',
       ),
-      409: problem('The key has siblings, and `on-conflict` is `fail`.', 'Kindred-Context'),
+      409: problem(
+        'The key has siblings. Unless `on-conflict` is `fail`, the body also has the fields of a `KeyState`.',
+        'Kindred-Context',
+      ),
       412: problem("The key doesn't match `If-Match`.", 'Kindred-Context'),
     },
   },
@@ -110,7 +121,7 @@ export const getKey: Route = route(
     if (state === GetResponse_State.STATE_ABSENT)
       throw stateError(404, 'the key was never written, was deleted, or has expired', context);
     if (state === GetResponse_State.STATE_CONFLICT)
-      return sendJson(exchange, 300, keyHeaders(context), stateJson(found));
+      return sendSiblings(exchange, found, query['on-conflict'] !== undefined || query.format === 'json');
     if (ifMatch !== undefined && !matches(ifMatch, revision))
       throw stateError(
         412,
@@ -122,6 +133,17 @@ export const getKey: Route = route(
     exchange.response.writeHead(304, keyHeaders(context, revision)).end();
   },
 );
+
+/** Many HTTP clients treat status 300 as a success, so a program that hasn't asked for a list gets the siblings as a part of an error. */
+function sendSiblings(exchange: Exchange, found: GetResponse, expectsList: boolean): Promise<void> {
+  const headers = keyHeaders(found.context);
+  if (expectsList) return sendJson(exchange, 300, headers, stateJson(found));
+  const message = `the key has ${found.versions.length} concurrent versions. Merge them, and put the result with this context`;
+  const error = stateError(409, message, found.context);
+  traceError(exchange.response, error);
+  const { status, document } = problemOf(error, exchange.request.method);
+  return sendJson(exchange, status, headers, { ...document, ...stateJson(found) }, problemContentType);
+}
 
 function sendFound(exchange: Exchange, found: GetResponse, isJson: boolean): Promise<void> | undefined {
   const headers = keyHeaders(found.context, found.revision);

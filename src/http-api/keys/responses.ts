@@ -33,9 +33,10 @@ export async function sendJson(
   status: number,
   headers: OutgoingHttpHeaders,
   json: object,
+  contentType = 'application/json',
 ): Promise<void> {
   const { request, response } = exchange;
-  headers['Content-Type'] = 'application/json';
+  headers['Content-Type'] = contentType;
   if (isOnePiece(json)) {
     const body = `${JSON.stringify(json)}\n`;
     headers['Content-Length'] = Buffer.byteLength(body);
@@ -51,7 +52,7 @@ export async function sendJson(
 }
 
 /** Returns an error that is caused by the state of a key. Like every such error, it carries the key's context. */
-export function stateError(status: 404 | 412, message: string, context: Uint8Array): Rejection {
+export function stateError(status: 404 | 409 | 412, message: string, context: Uint8Array): Rejection {
   const error = new Rejection(status, message);
   if (error.detail !== undefined) error.detail.context = context;
   return error;

@@ -33,7 +33,8 @@ public class Main {
     put(cart, "milk,eggs", context);
     put(cart, "milk,bread", context);
 
-    KeyState conflict = GSON.fromJson(send(request(cart), 300).body(), KeyState.class);
+    String listed = send(request(cart + "?on-conflict=all"), 300).body();
+    KeyState conflict = GSON.fromJson(listed, KeyState.class);
     List<String> siblings = conflict.versions().stream().map(Version::value).sorted().toList();
     System.out.println("siblings: " + String.join(" ", siblings));
     var items = new TreeSet<String>();

@@ -5,7 +5,7 @@ from io import BytesIO
 
 from kindred_client import Client
 from kindred_client.api.default import get_key, list_keys, put_key
-from kindred_client.models import KeyState
+from kindred_client.models import GetKeyOnConflict, KeyState
 from kindred_client.types import UNSET, File
 
 PREFIX = "openapi-python/"
@@ -26,7 +26,7 @@ context = put("milk")
 put("milk,eggs", context)
 put("milk,bread", context)
 
-conflict = get_key.sync("default", KEY, client=client)
+conflict = get_key.sync("default", KEY, client=client, on_conflict=GetKeyOnConflict.ALL)
 if isinstance(conflict, KeyState):
     siblings = sorted(version.value for version in conflict.versions)
     print("siblings:", *siblings)

@@ -20,7 +20,7 @@ async function put(text: string, context?: string): Promise<string | undefined> 
   return response.headers.get('Kindred-Context') ?? undefined;
 }
 
-const get = () => client.GET(route, { params: { path }, parseAs: 'text' });
+const get = () => client.GET(route, { params: { path, query: { 'on-conflict': 'all' } }, parseAs: 'text' });
 
 // Two writes with the same context are concurrent, so Kindred keeps both.
 const context = await put('milk');
