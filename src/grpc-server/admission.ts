@@ -39,6 +39,9 @@ const behindShare = 1 / 16;
 const responsesRemembered = 16;
 /** All pipelines together start at most this many reads before the tick ends and `expectedResponseBytes` can catch up. */
 const burstReadsMax = 256;
+/** A read of unknown size may return a value of this size. */
+const unsizedReadBytes = 1024 * 1024;
+const unsizedReadsMin = 16;
 
 export class Admission {
   /** Limits the extra flow control window that high-latency clients are given for sending requests. */
@@ -57,6 +60,7 @@ export class Admission {
   readonly #headroomBytes: number;
   #expectedResponseBytes = 0;
   #burstReads = 0;
+  #unsizedReads = 0;
   /** The size of the buffers that have been dropped since the last collection for them. */
   #discardedBytes = 0;
   #full: () => void = () => {};
@@ -158,6 +162,19 @@ export class Admission {
         this.#wake();
       });
     return true;
+  }
+
+  /**
+   * Counts the running reads of pipelines that have had no response yet. Such reads can wait for other nodes over many ticks, and
+   * `expectedResponseBytes` says nothing about their values.
+   */
+  countUnsizedReads(change: number): void {
+    this.#unsizedReads += change;
+  }
+
+  /** True if the byte limit would fit the values of one more such read, even if all of them are large. */
+  get hasRoomForUnsizedRead(): boolean {
+    return this.#unsizedReads < Math.max(unsizedReadsMin, this.#options.bytesInFlightMax / unsizedReadBytes);
   }
 
   #fits(bytes: number, connection: object | undefined): boolean {
