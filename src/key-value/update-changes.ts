@@ -3,16 +3,22 @@
 import type { LimitConfig } from '../config/config.ts';
 import { clientChangesMax, nameBytesMax, pathNamesMax } from '../core/crdt/change-limits.ts';
 import type { Change, Path } from '../core/crdt/fields.ts';
-import type { SetChange } from '../core/crdt/or-set.ts';
 import { grouped, invalid, tooLarge } from '../core/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { ContentChange } from '../core/linearizable/key-content.ts';
 import type { TotalChange } from '../core/linearizable/running-totals.ts';
-import type { RunningTotal, Change as WireChange, SetChange as WireSetChange } from '../gen/kindred/v1/kv.ts';
+import type { RunningTotal, Change as WireChange } from '../gen/kindred/v1/kv.ts';
+import { storedLimits } from './stored-limits.ts';
 import { checkValue, encodeValue } from './stored-value.ts';
 
 const memberBytesMax = 1024;
 const writerIdBytes = 8;
+/**
+ * The number of set members that one request may store. No set can grow to even half of this, but a request may repeat members. Removals
+ * from an OR-Set store nothing, so they don't count.
+ */
+export const storedMembersMax: number = 2 * storedLimits.membersMax;
+const utf8 = new TextEncoder();
 
 export function changesOf(
   changes: readonly WireChange[],
@@ -20,7 +26,18 @@ export function changesOf(
   limits: Pick<LimitConfig, 'metadataBytesMax'>,
 ): readonly Change[] {
   checkCount(changes);
-  return changes.map((change, index) => changeOf(change, `changes[${index}]`, bucket, limits));
+  return anyChangesOf(changes, 'changes', bucket, limits);
+}
+
+/** Like `changesOf`, but the caller limits the number of changes. `field` is the name of the list. */
+export function anyChangesOf(
+  changes: readonly WireChange[],
+  field: string,
+  bucket: Pick<Bucket, 'valueBytesMax'>,
+  limits: Pick<LimitConfig, 'metadataBytesMax'>,
+): readonly Change[] {
+  checkMembers(changes, field);
+  return changes.map((change, index) => changeOf(change, `${field}[${index}]`, bucket, limits));
 }
 
 /** Like `changesOf`, but also accepts running totals, which only linearizable buckets support. */
@@ -30,6 +47,7 @@ export function linearizableChangesOf(
   limits: Pick<LimitConfig, 'metadataBytesMax'> & { readonly changesMax?: number },
 ): readonly ContentChange[] {
   checkCount(changes, limits.changesMax);
+  checkMembers(changes, 'changes');
   return changes.map(({ path, change }, index) => {
     const field = `changes[${index}]`;
     if (change?.$case !== 'runningTotal') return changeOf({ path, change }, field, bucket, limits);
@@ -40,6 +58,15 @@ export function linearizableChangesOf(
 function checkCount(changes: readonly WireChange[], changesMax = clientChangesMax): void {
   if (changes.length === 0) throw invalid('changes', `must not be empty; provide 1 to ${changesMax} changes`);
   if (changes.length > changesMax) throw tooLarge('changes', changes.length, changesMax, 'items');
+}
+
+function checkMembers(changes: readonly WireChange[], field: string): void {
+  let members = 0;
+  for (const { change } of changes) {
+    if (change?.$case === 'set') members += change.value.add.length;
+    else if (change?.$case === 'onceSet') members += change.value.add.length + change.value.remove.length;
+  }
+  if (members > storedMembersMax) throw tooLarge(field, members, storedMembersMax, 'set members');
 }
 
 function totalOf({ writerId, sequence, total }: RunningTotal, field: string): Omit<TotalChange, 'path'> {
@@ -84,10 +111,18 @@ function changeOf(
     case 'assign':
       checkValue(change.value, valueBytesMax, limits, `${field}.assign`);
       return { path, type: 'assign', change: encodeValue(change.value) };
-    case 'set':
+    case 'set': {
+      const add = storedMembersOf(change.value.add, `${field}.set.add`);
+      return {
+        path,
+        type: 'set',
+        change: { add, remove: membersOf(change.value.remove, `${field}.set.remove`) },
+      };
+    }
     case 'onceSet': {
-      const name = change.$case === 'set' ? 'set' : 'once_set';
-      return { path, type: change.$case, change: setChangeOf(change.value, `${field}.${name}`) };
+      const add = storedMembersOf(change.value.add, `${field}.once_set.add`);
+      const remove = storedMembersOf(change.value.remove, `${field}.once_set.remove`);
+      return { path, type: 'onceSet', change: { add, remove } };
     }
     case 'runningTotal':
       throw invalid(
@@ -109,7 +144,7 @@ function changeOf(
 export function pathOf(names: readonly string[], field: string): Path {
   if (names.length > pathNamesMax) throw tooLarge(field, names.length, pathNamesMax, 'names');
   return names.map((name, depth) => {
-    const bytes = new TextEncoder().encode(name);
+    const bytes = utf8.encode(name);
     if (bytes.length === 0)
       throw invalid(
         `${field}[${depth}]`,
@@ -120,20 +155,18 @@ export function pathOf(names: readonly string[], field: string): Path {
   });
 }
 
-function setChangeOf({ add, remove }: WireSetChange, field: string): SetChange {
-  return { add: membersOf(add, `${field}.add`), remove: membersOf(remove, `${field}.remove`) };
+/** Copies the members, because each is a view into the whole frame. */
+function storedMembersOf(members: readonly Uint8Array[], field: string): readonly Uint8Array[] {
+  return membersOf(members, field).map((member) => new Uint8Array(member));
 }
 
 function membersOf(members: readonly Uint8Array[], field: string): readonly Uint8Array[] {
-  return members.map((member, index) => {
-    const { length } = member;
-    if (length === 0)
-      throw invalid(
-        `${field}[${index}]`,
-        `must not be empty; a set member is 1 to ${grouped(memberBytesMax)} bytes long`,
-      );
-    if (length > memberBytesMax) throw tooLarge(`${field}[${index}]`, length, memberBytesMax);
-    // Copy the bytes, because they are a view into the whole frame.
-    return new Uint8Array(member);
-  });
+  const index = members.findIndex(({ length }) => length === 0 || length > memberBytesMax);
+  const length = members[index]?.length;
+  if (length === undefined) return members;
+  if (length > 0) throw tooLarge(`${field}[${index}]`, length, memberBytesMax);
+  throw invalid(
+    `${field}[${index}]`,
+    `must not be empty; a set member is 1 to ${grouped(memberBytesMax)} bytes long`,
+  );
 }

@@ -35,10 +35,11 @@ export const update: ClientOperation<'update'> = {
       const response = await updateLinearizable(request, asked, key, run);
       return run.mayRead ? response : { ...response, value: undefined };
     }
+    const changes = changesOf(request.changes, bucket, node.limits);
     const sum = requestId && requestSumOf(fingerprintOf(request), ttl);
     const intent: UpdateIntent = {
       kind: 'update',
-      changes: changesOf(request.changes, bucket, node.limits),
+      changes,
       context: node.tokens.decode(request.context, recordKey, 'context'),
       expiresAt: expiry.kind === 'at' ? expiry.micros : undefined,
       setsExpiry: false,

@@ -5,17 +5,19 @@ import { ByteMeter, ByteReader, ByteWriter, MalformedError } from '../core/binar
 import { covers, type Dot, emptyClock, type VectorClock } from '../core/causality/clocks.ts';
 import { withoutClosed } from '../core/causality/closed-epochs.ts';
 import { type Touch, type Version, type VersionedRecord, withState } from '../core/causality/record.ts';
+import { nameBytesMax, pathNamesMax } from '../core/crdt/change-limits.ts';
 import type { Change, Fields } from '../core/crdt/fields.ts';
 import type { Assignment } from '../core/crdt/lww-register.ts';
-import { StateReader, StateWriter } from '../core/crdt/state-codec.ts';
+import { StateReader, StateWriter, TooManyItemsError } from '../core/crdt/state-codec.ts';
 import {
   decodeState,
   encodeState,
+  lifetimesOf,
   type TypedState,
   type Update,
   updateState,
 } from '../core/crdt/typed-state.ts';
-import { invalid } from '../core/failure.ts';
+import { invalid, tooLarge } from '../core/failure.ts';
 import { replicaId } from '../core/identity.ts';
 import { splitRecordKey } from '../core/layout/record-key.ts';
 import { dotOfRevision, type LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
@@ -30,9 +32,10 @@ import { versionMessage } from '../key-value/read-response.ts';
 import { requestIdOf } from '../key-value/request-options.ts';
 import { storedLimits } from '../key-value/stored-limits.ts';
 import { checkValue, encodeValue } from '../key-value/stored-value.ts';
-import { changesOf } from '../key-value/update-changes.ts';
+import { anyChangesOf, storedMembersMax } from '../key-value/update-changes.ts';
 import { recordProblem } from './core/record-problem.ts';
 import { isSameValue } from './same-value.ts';
+import { sizeOfValues, type ValueSize } from './value-size.ts';
 
 const noBytes = new Uint8Array(0);
 
@@ -119,9 +122,16 @@ export function exportedLinearizable(
   return exportedValue(recordKey, { versions: shown, revision: record.revision }, state?.fields);
 }
 
-/** Converts an imported message to a record. Throws an OperationError that names the invalid field. */
-export function recordOfExport({ clock: wireClock, versions: exported }: ExportedRecord): VersionedRecord {
-  const clock = clockOf(wireClock);
+/**
+ * Converts an imported message to a record. Throws an OperationError that names the invalid field. `stateItemsMax` limits the items of a
+ * `merge_state` (see `StateReader`).
+ */
+export function recordOfExport(message: ExportedRecord, stateItemsMax?: number): VersionedRecord {
+  const { versions: exported } = message;
+  const clock = clockOf(message.clock);
+  // A state is read by searching the clock, which must therefore be sorted.
+  const wrongClock = recordProblem({ clock, versions: [] });
+  if (wrongClock !== undefined) throw invalid(wrongClock.field, wrongClock.problem);
   const versions: Version[] = [];
   let state: TypedState | undefined;
   for (const [index, one] of exported.entries()) {
@@ -131,8 +141,11 @@ export function recordOfExport({ clock: wireClock, versions: exported }: Exporte
     if (!isMerged) versions.push(versionOf(one, field));
     else if (index !== exported.length - 1)
       throw invalid(field, 'is a CRDT value, so it must be the last version');
-    else if (mergeState.length > 0) state = stateOf(mergeState, clock, version, field);
-    else state = stateOfValue(version as WireVersion, clock, `${field}.version`);
+    else if (mergeState.length > 0) state = stateOf(one, clock, field, stateItemsMax);
+    else {
+      checkSize(sizeOfValues(message), `${field}.version`);
+      state = stateOfValue(version as WireVersion, clock, `${field}.version`);
+    }
   }
   const wrong = recordProblem({ clock, versions });
   if (wrong !== undefined) throw invalid(wrong.field, wrong.problem);
@@ -169,20 +182,29 @@ function touchOf({ dot, writtenAt, requestId }: ExportedTouch, field: string): T
 }
 
 function stateOf(
-  bytes: Uint8Array,
+  { mergeState: bytes, version: shown }: ExportedVersion,
   clock: VectorClock,
-  shown: WireVersion | undefined,
   field: string,
+  itemsMax: number | undefined,
 ): TypedState {
   let state: TypedState;
   try {
     const reader = new ByteReader(bytes);
-    state = decodeState(new StateReader(reader, clock));
+    state = decodeState(new StateReader(reader, clock, itemsMax));
     if (reader.remaining !== 0) throw new MalformedError('trailing bytes');
   } catch (error) {
+    if (error instanceof TooManyItemsError)
+      throw invalid(
+        `${field}.merge_state`,
+        'has too many fields, members and dots; split the value across several keys',
+        'too-large',
+      );
     if (!(error instanceof MalformedError)) throw error;
     throw invalid(`${field}.merge_state`, `is corrupt: ${error.message}`);
   }
+  // A read nests one message for each name of a path.
+  if (lifetimesOf(state).some(({ fields }) => fields.some(({ path }) => path.length > pathNamesMax)))
+    throw invalid(`${field}.merge_state`, `has a path with more than ${pathNamesMax} names`, 'too-large');
   checkRegisters(state.fields, `${field}.merge_state`);
   const isShown = shown === undefined || isSameVersion(shown, mergedVersion(state, false));
   if (isShown) return state;
@@ -201,6 +223,17 @@ function checkRegisters(fields: Fields, field: string): void {
   }
 }
 
+/** Only a linearizable key is exported without a `merge_state`, and no merge takes such a key beyond the limit for writes. */
+function checkSize({ members, hasLongPath }: ValueSize, field: string): void {
+  if (hasLongPath)
+    throw invalid(
+      field,
+      `has a path that exceeds ${pathNamesMax} names of ${nameBytesMax} bytes`,
+      'too-large',
+    );
+  if (members > storedMembersMax) throw tooLarge(field, members, storedMembersMax, 'members and fields');
+}
+
 /** Builds CRDT state from a value without a `merge_state`, as if a single writer had created all of it. */
 function stateOfValue({ body, dot, ...times }: WireVersion, clock: VectorClock, field: string): TypedState {
   if (body?.$case !== 'merged' || dot === undefined || !covers(clock, dotOf(dot)))
@@ -208,7 +241,7 @@ function stateOfValue({ body, dot, ...times }: WireVersion, clock: VectorClock, 
       `${field}.dot`,
       'is required when merge_state is empty, and must be covered by the clock of the record',
     );
-  const changes = changesTo(body.value).flatMap((change) => changesOf([change], storedLimits, storedLimits));
+  const changes = anyChangesOf(changesTo(body.value), `${field}.merged`, storedLimits, storedLimits);
   return stateOfChanges(changes, dotOf(dot), times, field);
 }
 

@@ -41,6 +41,7 @@ import { GrowingBuffer } from './growing-buffer.ts';
 import { importLinearizable } from './import-linearizable.ts';
 import type { RevisionAdvance } from './revision-advance.ts';
 import { rewindKey } from './rewind-key.ts';
+import { slicesOf } from './value-size.ts';
 
 export interface ImportDependencies extends OperationDependencies {
   readonly admission: Admission;
@@ -252,8 +253,25 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
   }
 
   async #import(records: readonly ExportedRecord[]): Promise<ImportResponse> {
-    const startedMs = this.#deps.env.clock.monotonicMs();
     const response: ImportResponse = { merged: 0, contained: 0, kept: 0, failures: [] };
+    for (const [from, to] of slicesOf(records)) {
+      // A slice whose records are all rejected would never wait, so let other calls run first.
+      if (from > 0) await new Promise<void>((resolve) => this.#deps.env.timers.endOfTick(resolve));
+      if (from > 0 && this.#ending.signal.aborted) break;
+      await this.#importSlice(records, from, to, response);
+    }
+    response.failures.sort((a, b) => a.index - b.index);
+    return response;
+  }
+
+  /** Imports `records[from, to)`, and adds their results to `response`. */
+  async #importSlice(
+    records: readonly ExportedRecord[],
+    from: number,
+    to: number,
+    response: ImportResponse,
+  ): Promise<void> {
+    const startedMs = this.#deps.env.clock.monotonicMs();
     const ended = (index: number, result: Result): void => {
       const status = this.#count(records[index] as ExportedRecord, index, result, startedMs);
       if (status !== undefined) response.failures.push({ index, status });
@@ -264,9 +282,9 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     const batched: CheckedRecord[] = [];
     const single: CheckedRecord[] = [];
     const unknown: [index: number, error: UnknownBucketError][] = [];
-    for (const [index, message] of records.entries()) {
+    for (let index = from; index < to; index++) {
       try {
-        const checked = this.#check(message, index);
+        const checked = this.#check(records[index] as ExportedRecord, index);
         (checked.bucket.conflictPolicy === 'linearizable' ? single : batched).push(checked);
       } catch (reason) {
         if (reason instanceof UnknownBucketError) unknown.push([index, reason]);
@@ -292,8 +310,6 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
         (reason) => ended(checked.index, { status: 'rejected', reason }),
       );
     await forEachConcurrently(single, concurrency, importAlone, this.#ending.signal);
-    response.failures.sort((a, b) => a.index - b.index);
-    return response;
   }
 
   async #rewind(request: RewindRequest): Promise<ImportResponse> {

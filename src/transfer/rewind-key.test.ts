@@ -4,10 +4,13 @@
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { type LocalNodes, startLocalNodes } from '../../test/support/clusters/local-nodes.ts';
+import { ByteWriter } from '../core/binary.ts';
 import { allWrites, type Dot } from '../core/causality/clocks.ts';
-import { updateState } from '../core/crdt/typed-state.ts';
+import { StateWriter } from '../core/crdt/state-codec.ts';
+import { encodeState, updateState } from '../core/crdt/typed-state.ts';
 import { replicaId } from '../core/identity.ts';
 import type { DeepPartial, RewindRequest } from '../gen/kindred/v1/export.ts';
+import type { MergedValue } from '../gen/kindred/v1/types.ts';
 import { exportedVersions } from './exported-record.ts';
 
 let cluster: LocalNodes;
@@ -60,4 +63,46 @@ test('the history of a deletion counts toward the size limit of a record', async
     'record size limit',
   );
   await expect(rewind('small', { record: counters(['a'], dotOf(1), 2) })).resolves.toEqual({});
+});
+
+type Saved = NonNullable<DeepPartial<RewindRequest>['record']>;
+
+function recordOf(value: DeepPartial<MergedValue>): Saved {
+  const version = { dot: dotOf(1), body: { $case: 'merged', value } } as const;
+  return { clock: { entries: [dotOf(1)] }, versions: [{ version }] };
+}
+
+/** Returns a record whose `merge_state` has one field with this path. */
+function stateOf(path: readonly Uint8Array[]): Saved {
+  const update = {
+    changes: [{ path, type: 'flag', change: true }],
+    expiresAt: undefined,
+    setsExpiry: true,
+    requestId: undefined,
+    fingerprint: 0,
+  } as const;
+  const state = updateState(undefined, update, { dot: dotOf(1), writtenAt: 1, hasSeen: () => true }, 1);
+  const writer = new ByteWriter(2 ** 20);
+  encodeState(state, new StateWriter(writer, [dotOf(1)]));
+  return {
+    clock: { entries: [dotOf(1)] },
+    versions: [{ mergeState: writer.bytes.subarray(0, writer.length) }],
+  };
+}
+
+const deep = Array.from({ length: 9 }).reduce<DeepPartial<MergedValue>>(
+  (inner) => ({ fields: { a: inner } }),
+  {},
+);
+
+// Building any of the first three records would fail with another error, because their items are invalid.
+test.for<[string, Saved, string]>([
+  ['members', recordOf({ set: { members: Array(1_000).fill(Buffer.alloc(0)) } }), 'members_max'],
+  ['versions', { versions: Array(2_001).fill({}) }, 'has 2,001 items'],
+  ['attempts', { versions: Array(33).fill({ requestId: Buffer.alloc(16) }) }, 'with one request ID'],
+  ['nested maps', recordOf(deep), 'exceeds 8 names'],
+  ['names in a state', stateOf(Array(9).fill(Buffer.from('a'))), 'more than 8 names'],
+  ['items in a state', stateOf(Array(500_001).fill(Buffer.alloc(0))), 'too many fields'],
+])('a record with too many %s is rejected before it is built', async ([, record, problem]) => {
+  await expect(rewind('counted', { record })).rejects.toThrow(problem);
 });

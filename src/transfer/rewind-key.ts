@@ -3,6 +3,7 @@
  * quotas, metrics and audit entries of puts.
  */
 
+import { mapKeyOf } from '../core/bytes.ts';
 import { emptyClock, timeMicrosMax } from '../core/causality/clocks.ts';
 import { historyEntriesMax, historyOf } from '../core/causality/coordinated-rewind.ts';
 import { distinctVersions, isLive, type VersionedRecord } from '../core/causality/record.ts';
@@ -14,7 +15,7 @@ import { invalid, OperationError, tooLarge } from '../core/failure.ts';
 import { keyTarget } from '../core/permission.ts';
 import { ForwardedRewind } from '../gen/kindred/peer/v1/peer.ts';
 import { ExportedRecord, RewindRequest, type RewindResponse } from '../gen/kindred/v1/export.ts';
-import { type Change, PutRequest, PutResponse } from '../gen/kindred/v1/kv.ts';
+import { PutRequest, PutResponse } from '../gen/kindred/v1/kv.ts';
 import { Value } from '../gen/kindred/v1/types.ts';
 import { encodeMessage } from '../grpc-server/encode-message.ts';
 import { microsOfTimestamp, timestampOf } from '../grpc-server/protobuf-time.ts';
@@ -28,17 +29,24 @@ import {
   type OperationDependencies,
   type OperationRun,
 } from '../key-value/operation.ts';
-import { expiryOf, requestIdOf } from '../key-value/request-options.ts';
+import { expiryOf, requestIdBytes, requestIdOf } from '../key-value/request-options.ts';
 import { agreedMicros } from '../key-value/request-time.ts';
 import { storedLimits } from '../key-value/stored-limits.ts';
 import { checkValue } from '../key-value/stored-value.ts';
-import { changesOf } from '../key-value/update-changes.ts';
+import { anyChangesOf } from '../key-value/update-changes.ts';
 import { recordOfExport } from './exported-record.ts';
 import { rewindLinearizable } from './rewind-linearizable.ts';
 import { changesOfState } from './state-changes.ts';
+import { sizeOfValues } from './value-size.ts';
 
 /** Merges can take a key beyond the limit for writes. */
 const countsMax = 2 * storedLimits.membersMax;
+/** Twice the siblings that a bucket can allow, because retries leave duplicates. */
+const versionsMax = 2_000;
+/** The values of versions with one request ID are compared in pairs. Each replica creates at most two of them. */
+const attemptsMax = 32;
+/** Fits the highest limits on live and removed counters, each with its names, dots and rows. */
+const stateItemsMax = 500_000;
 
 /** Rejects only with StatusError. */
 export async function rewindKey(
@@ -83,7 +91,7 @@ async function rewind(request: RewindRequest, run: OperationRun<'put'>): Promise
   const rejection = rights?.rejection('delete', keyTarget(record.key));
   if (rejection !== undefined) throw new OperationError(rejection);
   const key = run.key(record.key);
-  const intent = intentOf(request, savedRecord(record), key, run);
+  const intent = intentOf(request, savedRecord(request, node), key, run);
   if (rights?.isCounted === true) rights.moved(key.bucket.name, encodeMessage(ExportedRecord, record).length);
   const encodeForwarded = (): Uint8Array => {
     const flagged = { ...request, options: options && { ...options, retry: intent.isRetry } };
@@ -104,12 +112,27 @@ async function rewind(request: RewindRequest, run: OperationRun<'put'>): Promise
   return PutResponse.create();
 }
 
-function savedRecord(record: ExportedRecord): VersionedRecord {
-  const entries = record.clock?.entries.length ?? 0;
+/** Counts the parts of the request, and builds the saved record only if they are within their limits. */
+function savedRecord(
+  { record = ExportedRecord.create(), counts }: RewindRequest,
+  { membersMax }: OperationDependencies,
+): VersionedRecord {
+  const { clock, versions } = record;
+  const entries = clock?.entries.length ?? 0;
   if (entries > historyEntriesMax) throw tooLarge('record.clock', entries, historyEntriesMax, 'items');
-  return entries + record.versions.length === 0
+  if (counts.length > countsMax) throw tooLarge('counts', counts.length, countsMax, 'items');
+  if (versions.length > versionsMax) throw tooLarge('record.versions', versions.length, versionsMax, 'items');
+  for (const [id, { length }] of Map.groupBy(versions, ({ requestId }) =>
+    mapKeyOf(requestId.subarray(0, requestIdBytes)),
+  ))
+    if (id !== '' && length > attemptsMax)
+      throw tooLarge('record.versions', length, attemptsMax, 'versions with one request ID');
+  // A value that has expired isn't written, so only `intentOf` can apply the node's limit to a value with an expiry.
+  const mayExpire = versions.at(-1)?.version?.expireTime !== undefined;
+  if (sizeOfValues(record).members > (mayExpire ? countsMax : membersMax)) throw tooManyMembers();
+  return entries + versions.length === 0
     ? { clock: emptyClock, versions: [] }
-    : recordOfExport(record);
+    : recordOfExport(record, stateItemsMax);
 }
 
 /** Applies the limits for new writes to the saved record. Throws OperationError. */
@@ -143,7 +166,6 @@ function intentOf(
     if (micros !== undefined)
       expiryOf({ $case: 'expireTime', value: timestampOf(micros) }, bucket, node.clusterTime.nowMicros());
   if (state !== undefined && liveSizeOf(state.fields) > node.membersMax) throw tooManyMembers();
-  if (counts.length > countsMax) throw tooLarge('counts', counts.length, countsMax, 'items');
   const history = historyOf(saved);
   if (history === undefined) throw invalid('record', 'has a causal history that is too large', 'too-large');
   // The history acts as a context, so it gets the same bounds. Under a compacted entry, a CRDT can name any counter.
@@ -151,17 +173,16 @@ function intentOf(
     throw invalid('record', 'names a write whose counter is too large');
   if (history.counters.length > countsMax)
     throw tooLarge('record', history.counters.length, countsMax, 'items');
-  const converted = (change: Change) => changesOf([change], bucket, node.limits);
   const requestId = requestIdOf(options?.requestId, 'options.request_id');
   return {
     kind: 'rewind',
     context,
     versions,
-    changes: state === undefined ? [] : changesOfState(state).flatMap(converted),
+    changes: state === undefined ? [] : anyChangesOf(changesOfState(state), 'record', bucket, node.limits),
     expiresAt,
     setsExpiry: true,
     history,
-    counts: counts.flatMap(converted),
+    counts: anyChangesOf(counts, 'counts', bucket, node.limits),
     ifAbsent,
     nowMicros,
     isDryRun: dryRun,

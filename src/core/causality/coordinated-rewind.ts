@@ -7,7 +7,15 @@
  */
 
 import { ByteMeter } from '../binary.ts';
-import { type Change, clearFields, type Fields, isCounter, isSameField, valuesOf } from '../crdt/fields.ts';
+import {
+  type Change,
+  clearFields,
+  compareFields,
+  type FieldName,
+  type Fields,
+  isCounter,
+  valuesOf,
+} from '../crdt/fields.ts';
 import { encodeLifetimes } from '../crdt/lifetimes.ts';
 import { StateWriter } from '../crdt/state-codec.ts';
 import {
@@ -18,16 +26,16 @@ import {
   stateAt,
   type TypedState,
 } from '../crdt/typed-state.ts';
+import { findSorted, lowerBound } from '../sorted-search.ts';
 import {
   type Actor,
+  compareActors,
   coordinatingActor,
   covers,
   type Dot,
   emptyClock,
   isClosed,
   joinClocks,
-  type VectorClock,
-  withDot,
 } from './clocks.ts';
 import { decideUpdate } from './coordinated-update.ts';
 import { decideWrite, withKnownEpochs, withSettled } from './coordinated-write.ts';
@@ -140,11 +148,14 @@ function withoutCounters(state: TypedState): TypedState {
 function withRacingChanges({ changes, counts }: RewindIntent, racing: Fields): readonly Change[] {
   const isOverwritten = (change: Change): boolean =>
     (change.type === 'assign' || change.type === 'flag') &&
-    racing.some((field) => isSameField(field, change));
+    findSorted<FieldName, FieldName>(racing, change, compareFields) !== undefined;
+  const counters = counts
+    .filter((count) => count.type === 'count' || count.type === 'countUp')
+    .sort(compareFields);
   const increments = valuesOf(racing).flatMap((field): Change[] => {
     if (field.type !== 'count' && field.type !== 'countUp') return [];
-    const read = counts.find((count) => count.type === field.type && isSameField(count, field));
-    const amount = field.value - (read?.type === field.type ? read.change : 0n);
+    const read = findSorted(counters, field as FieldName, compareFields);
+    const amount = field.value - (read?.change ?? 0n);
     // A grow-only counter is lower than before only if it was removed and then counted from zero.
     return [
       {
@@ -159,7 +170,7 @@ function withRacingChanges({ changes, counts }: RewindIntent, racing: Fields): r
 
 /** Collects the dots and actors that a state mentions, instead of encoding them. */
 class DotCollector extends StateWriter {
-  clock: VectorClock = emptyClock;
+  readonly clock: Dot[] = [];
   isTooLarge = false;
 
   constructor() {
@@ -171,8 +182,12 @@ class DotCollector extends StateWriter {
   }
 
   override dot({ replica, epoch, counter }: Dot): void {
+    if (this.isTooLarge) return;
     const dot = { replica, epoch, counter };
-    if (!this.isTooLarge && !covers(this.clock, dot)) this.clock = withDot(this.clock, dot);
+    const at = lowerBound(this.clock, dot, compareActors);
+    const known = this.clock[at];
+    if (known === undefined || compareActors(known, dot) !== 0) this.clock.splice(at, 0, dot);
+    else if (known.counter < counter) this.clock[at] = dot;
     this.isTooLarge ||= this.clock.length > historyEntriesMax;
   }
 

@@ -7,6 +7,7 @@
 
 import { compareBytes, equalBytes } from '../bytes.ts';
 import { compareActors, compareDots, type Dot, sameDot } from '../causality/clocks.ts';
+import { lowerBound } from '../sorted-search.ts';
 import type { Clocks, DataType, HasSeen, Write } from './data-type.ts';
 import { type DotStore, mergeDots, noDots, withoutSeen } from './dot-store.ts';
 import { maximum, minimum } from './extremum.ts';
@@ -83,6 +84,10 @@ export type Change =
     }[TypeName]
   | { readonly path: Path; readonly type: 'remove' };
 
+type FieldChange = Exclude<Change, { readonly type: 'remove' }>;
+
+export type FieldName = Pick<Field, 'path' | 'type'>;
+
 export type FieldValue = {
   [Name in TypeName]: { readonly path: Path; readonly type: Name; readonly value: ValueOf<Name> };
 }[TypeName];
@@ -96,26 +101,51 @@ export function mergeFields(a: Fields, b: Fields, clocks: Clocks): Fields {
   });
 }
 
-export function changeFields(fields: Fields, change: Change, write: Write): Fields {
-  if (change.type === 'remove') return clearFields(fields, change.path, write.hasSeen);
-  const { path, type: name } = change;
+/** Applies the changes in order. It copies the fields once for each removal of a path, and once for all the changes in between. */
+export function changeFields(fields: Fields, changes: readonly Change[], write: Write): Fields {
+  let changed = fields;
+  let pending: FieldChange[] = [];
+  for (const change of changes) {
+    if (change.type !== 'remove') pending.push(change);
+    else {
+      changed = clearFields(withChanges(changed, pending, write), change.path, write.hasSeen);
+      pending = [];
+    }
+  }
+  return withChanges(changed, pending, write);
+}
+
+function withChanges(fields: Fields, changes: FieldChange[], write: Write): Fields {
+  if (changes.length === 0) return fields;
+  const changed: Field[] = [];
+  let copied = 0;
+  // The sort is stable, so the changes to one field keep their order.
+  for (const change of changes.sort(compareFields)) {
+    // This also copies the change's own field, if it exists.
+    let end = lowerBound<FieldName>(fields, change, compareFields);
+    if (end < fields.length && isSameField(fields[end] as Field, change)) end++;
+    while (copied < end) changed.push(fields[copied++] as Field);
+    const last = changed.at(-1);
+    const before = last !== undefined && isSameField(last, change) ? changed.pop() : undefined;
+    changed.push(changedField(before, change, write));
+  }
+  while (copied < fields.length) changed.push(fields[copied++] as Field);
+  return changed;
+}
+
+function changedField(field: Field | undefined, change: FieldChange, write: Write): Field {
   const type = typeOf(change);
-  const target: Field = { path, type: name, dots: noDots, state: type.empty };
-  const at = positionOf(fields, target);
-  const found = fields[at];
-  const before = found !== undefined && isSameField(found, target) ? found : target;
+  const before = field ?? { path: change.path, type: change.type, dots: noDots, state: type.empty };
   // If another replica removed this counter, its old rows may have survived a merge. Clear those rows before
   // reusing the counter.
   const start = before.dots.length > 0 ? before.state : type.clear(before.state, () => true);
-  const dots = dotsAfter(before, write.dot);
-  const changed = { ...before, dots, state: type.change(start, change.change, write) };
-  return fields.toSpliced(at, before === found ? 1 : 0, changed);
+  return { ...before, dots: dotsAfter(before, write.dot), state: type.change(start, change.change, write) };
 }
 
 /** Applies only what the change removes, and creates no field. */
 export function undoFields(fields: Fields, change: Change, write: Write): Fields {
   if (change.type === 'remove') return clearFields(fields, change.path, write.hasSeen);
-  const at = positionOf(fields, change);
+  const at = lowerBound<FieldName>(fields, change, compareFields);
   const found = fields[at];
   if (!removesSeen(change) || found === undefined || !isSameField(found, change)) return fields;
   const removal = change.type === 'set' ? { add: [], remove: change.change.remove } : change.change;
@@ -193,18 +223,6 @@ export function isCounter({ type }: Pick<Change, 'type'>): boolean {
   return type === 'count' || type === 'countUp';
 }
 
-/** Returns the index at which a field belongs. It uses binary search, because an import changes thousands of fields at once. */
-function positionOf(fields: Fields, target: Pick<Field, 'path' | 'type'>): number {
-  let low = 0;
-  let high = fields.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (compareFields(fields[middle] as Field, target) < 0) low = middle + 1;
-    else high = middle;
-  }
-  return low;
-}
-
 /** Clears the fields at or below the path. Only changes that the client has seen are removed. */
 export function clearFields(fields: Fields, path: Path, hasSeen: HasSeen): Fields {
   return mergeSorted(fields, [], compareFields, (field) => {
@@ -222,7 +240,7 @@ export function withField(fields: Fields, field: Field): Fields {
   return mergeSorted(fields, [field], compareFields, (before, after) => after ?? before);
 }
 
-export function isSameField(a: Pick<Field, 'path' | 'type'>, b: Pick<Field, 'path' | 'type'>): boolean {
+export function isSameField(a: FieldName, b: FieldName): boolean {
   return compareFields(a, b) === 0;
 }
 
@@ -269,7 +287,7 @@ export function encodeFields(fields: Fields, writer: StateWriter): void {
 export function decodeFields(reader: StateReader): Fields {
   return reader.list(compareFields, () => {
     const path: Uint8Array[] = [];
-    for (let left = reader.varint(); left > 0; left--) path.push(reader.bytes());
+    for (let left = reader.count(); left > 0; left--) path.push(reader.bytes());
     const type = nameOfCode.get(reader.varint());
     if (type === undefined) throw reader.malformed('unknown data type');
     const dots = reader.dots((dot) => dot);
@@ -292,7 +310,7 @@ function isBelow(path: Path, top: Path): boolean {
   return path.length >= top.length && top.every((name, depth) => equalBytes(name, path[depth] as Uint8Array));
 }
 
-export function compareFields(a: Pick<Field, 'path' | 'type'>, b: Pick<Field, 'path' | 'type'>): number {
+export function compareFields(a: FieldName, b: FieldName): number {
   const depth = Math.min(a.path.length, b.path.length);
   for (let i = 0; i < depth; i++) {
     const order = compareBytes(a.path[i] as Uint8Array, b.path[i] as Uint8Array);

@@ -35,9 +35,12 @@ export function updateLifetimes(
   nowMicros: number,
   { hasQuorum, mayForget }: LifetimeRules,
 ): Lifetimes {
-  const live = lifetimes.filter((lifetime) => isLiveState(lifetime, nowMicros));
+  const isLive = (lifetime: Lifetime): boolean => isLiveState(lifetime, nowMicros);
   // An imminent expiry is final, as it is for a touch. It must not end a later lifetime either, if this clock is behind.
-  const lasting = live.filter(({ expiry }) => !isAboutToExpire(expiry, nowMicros));
+  const isLasting = (lifetime: Lifetime): boolean =>
+    isLive(lifetime) && !isAboutToExpire(lifetime.expiry, nowMicros);
+  const live = lifetimes.filter(isLive);
+  const lasting = live.filter(isLasting);
   const shared = update.setsExpiry ? touchOf(lifetimes, update, write) : sharedExpiry(lasting);
   const joined =
     lasting.find(isOpen) ?? (update.setsExpiry || shared === undefined ? live.find(isOpen) : undefined);
@@ -52,10 +55,9 @@ export function updateLifetimes(
   const updated = (lifetime: Lifetime): Lifetime => {
     if (lifetime === joined || lifetime === started) {
       const writing = { ...write, rowStart: rowStartOf(lifetime.fields, write.dot) };
-      const fields = update.changes.reduce((all, one) => changeFields(all, one, writing), lifetime.fields);
-      return withFields(lifetime, fields, write.writtenAt);
+      return withFields(lifetime, changeFields(lifetime.fields, update.changes, writing), write.writtenAt);
     }
-    if (live.includes(lifetime)) {
+    if (isLive(lifetime)) {
       const fields = update.changes.reduce((all, one) => undoFields(all, one, write), lifetime.fields);
       return withFields(lifetime, fields, write.writtenAt);
     }
@@ -70,8 +72,8 @@ export function updateLifetimes(
   const all = started === undefined ? lifetimes : [...lifetimes, started].sort(compareLifetimes);
   return all.flatMap((lifetime) => {
     let next = updated(lifetime);
-    if (expiry !== undefined && update.setsExpiry && live.includes(lifetime)) next = { ...next, expiry };
-    else if (expiry !== undefined && lasting.includes(lifetime)) next = withExpiry(next, expiry);
+    if (expiry !== undefined && update.setsExpiry && isLive(lifetime)) next = { ...next, expiry };
+    else if (expiry !== undefined && isLasting(lifetime)) next = withExpiry(next, expiry);
     return tidied(next, mayForget);
   });
 }
@@ -106,7 +108,7 @@ function tidied(lifetime: Lifetime, mayForget: MayForget): Lifetime | readonly [
 }
 
 function touchOf(lifetimes: Lifetimes, { expiresAt }: Update, { writtenAt }: Write): StateExpiry {
-  const setAt = Math.max(writtenAt, ...lifetimes.map(({ expiry }) => expiry.setAt + 1));
+  const setAt = lifetimes.reduce((latest, { expiry }) => Math.max(latest, expiry.setAt + 1), writtenAt);
   return { isFirst: false, setAt, expiresAt };
 }
 

@@ -55,10 +55,10 @@ export function contentsAt(lifetimes: Lifetimes, nowMicros: number): Contents {
   const { expiresAt, setAt } = live.reduce((a, b) => (endOf(b) > endOf(a) ? b : a)).expiry;
   const isFirst = live.every(({ expiry }) => expiry.isFirst);
   return {
-    fields: live.map(({ fields }): Fields => fields.filter(exists)).reduce(combinedFields),
+    fields: fieldsOfAll(live),
     expiry: {
       isFirst,
-      setAt: isFirst ? Math.min(...live.map(({ expiry }) => expiry.setAt)) : setAt,
+      setAt: isFirst ? live.reduce((first, { expiry }) => Math.min(first, expiry.setAt), never) : setAt,
       expiresAt,
     },
   };
@@ -69,6 +69,13 @@ export function latestContents(lifetimes: Lifetimes, changedAt: number): Content
   let end = Number.NEGATIVE_INFINITY;
   for (const lifetime of lifetimes) if (lifetime.fields.some(exists)) end = Math.max(end, endOf(lifetime));
   return contentsAt(lifetimes, Math.min(changedAt, end - 1));
+}
+
+/** Combines the two halves, so that no field is copied once for every lifetime. `live` must not be empty. */
+function fieldsOfAll(live: readonly Contents[]): Fields {
+  if (live.length === 1) return (live[0] as Contents).fields.filter(exists);
+  const half = Math.ceil(live.length / 2);
+  return combinedFields(fieldsOfAll(live.slice(0, half)), fieldsOfAll(live.slice(half)));
 }
 
 function combinedFields(a: Fields, b: Fields): Fields {

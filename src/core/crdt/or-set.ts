@@ -3,8 +3,9 @@
  * wins over a concurrent removal.
  */
 
-import { compareBytes, mapKeyOf } from '../bytes.ts';
+import { compareBytes } from '../bytes.ts';
 import type { Dot } from '../causality/clocks.ts';
+import { findSorted } from '../sorted-search.ts';
 import type { Clocks, DataType, HasSeen, Write } from './data-type.ts';
 import { type DotStore, mergeDots, noDots, withoutSeen } from './dot-store.ts';
 import { mergeSorted } from './merge-sorted.ts';
@@ -32,11 +33,10 @@ export const orSet: DataType<Members, SetChange, readonly Uint8Array[]> = {
 
   /** If one change both removes and adds a member, the member exists afterward. */
   change(members: Members, { add, remove }: SetChange, { dot, hasSeen }: Write): Members {
-    const removed = new Set(remove.map(mapKeyOf));
-    const rest =
-      removed.size === 0
-        ? members
-        : withoutSeenDots(members, (member) => removed.has(mapKeyOf(member)), hasSeen);
+    // A removal may name any number of members, so collect only those that the set has.
+    const removed = new Set<Member | undefined>();
+    for (const bytes of remove) removed.add(findSorted(members, { bytes }, compareMembers));
+    const rest = removed.size === 0 ? members : withoutSeenDots(members, (one) => removed.has(one), hasSeen);
     return withMembers(rest, add, dot);
   },
 
@@ -91,13 +91,13 @@ export function withMembers(members: Members, added: readonly Uint8Array[], dot:
 
 function withoutSeenDots(
   members: Members,
-  isConcerned: (bytes: Uint8Array) => boolean,
+  isConcerned: (member: Member) => boolean,
   hasSeen: HasSeen,
 ): Members {
   let isSame = true;
   const kept: Member[] = [];
   for (const member of members) {
-    const rest = isConcerned(member.bytes) ? withDots(member, withoutSeen(member.dots, hasSeen)) : member;
+    const rest = isConcerned(member) ? withDots(member, withoutSeen(member.dots, hasSeen)) : member;
     if (rest !== member) isSame = false;
     if (rest !== undefined) kept.push(rest);
   }
@@ -109,6 +109,6 @@ function withDots(member: Member, dots: DotStore): Member | undefined {
   return dots === member.dots ? member : { bytes: member.bytes, dots };
 }
 
-function compareMembers(a: Member, b: Member): number {
+function compareMembers(a: Pick<Member, 'bytes'>, b: Pick<Member, 'bytes'>): number {
   return compareBytes(a.bytes, b.bytes);
 }

@@ -18,6 +18,7 @@ import {
   covers,
   type VectorClock,
 } from '../causality/clocks.ts';
+import { findSorted } from '../sorted-search.ts';
 import type { Clocks, HasSeen } from './data-type.ts';
 import { noDots } from './dot-store.ts';
 import { isLifetimeMarker } from './ended-lifetime.ts';
@@ -183,7 +184,7 @@ function rowListsOf({ type, state }: Field): readonly Rows[] {
 }
 
 function rowOf(rows: Rows, actor: Actor): Row | undefined {
-  return rows.find((row) => compareActors(row, actor) === 0);
+  return findSorted(rows, actor, compareActors);
 }
 
 function higherRows(a: Rows, b: Rows): Rows {

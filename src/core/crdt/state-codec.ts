@@ -7,12 +7,14 @@ import { type ByteReader, type ByteSink, MalformedError } from '../binary.ts';
 import { counterMax } from '../causality/clock-codec.ts';
 import {
   type Actor,
+  compareActors,
   compareDots,
   counterOf,
   type Dot,
   isClosed,
   type VectorClock,
 } from '../causality/clocks.ts';
+import { lowerBound } from '../sorted-search.ts';
 
 /** The maximum length of an encoded integer, which is enough for any total that a counter can reach. */
 const naturalBytesMax = 19;
@@ -64,19 +66,14 @@ export class StateWriter {
   }
 
   /** Asserts that the clock covers the actor's writes up to `counter` (I1). */
-  actor({ replica, epoch }: Actor, counter = 0): void {
-    const clock = this.#clock;
-    for (let index = 0; index < clock.length; index++) {
-      const entry = clock[index] as Dot;
-      const isOfClosed = isClosed(entry);
-      if (entry.replica !== replica || !(entry.epoch === epoch || (isOfClosed && entry.epoch > epoch)))
-        continue;
-      if (entry.counter < counter) break;
-      this.#sink.varint(index);
-      if (isOfClosed) this.#sink.varint(epoch);
-      return;
-    }
-    throw new Error('assertion failed: the record clock covers every dot of its state (I1)');
+  actor(actor: Actor, counter = 0): void {
+    const index = lowerBound<Actor>(this.#clock, actor, compareActors);
+    const entry = this.#clock[index];
+    const isOfActor = entry?.replica === actor.replica && (entry.epoch === actor.epoch || isClosed(entry));
+    if (!isOfActor || entry.counter < counter)
+      throw new Error('assertion failed: the record clock covers every dot of its state (I1)');
+    this.#sink.varint(index);
+    if (isClosed(entry)) this.#sink.varint(actor.epoch);
   }
 
   dot(dot: Dot): void {
@@ -85,12 +82,18 @@ export class StateWriter {
   }
 }
 
+/** A state has more items than its reader accepts. */
+export class TooManyItemsError extends MalformedError {}
+
 /** All methods throw MalformedError for invalid input. */
 export class StateReader {
   readonly #reader: ByteReader;
   readonly #clock: VectorClock;
+  #itemsLeft: number;
 
-  constructor(reader: ByteReader, clock: VectorClock) {
+  /** `itemsMax` limits the items of all lists together: lifetimes, fields, names, members, dots and counter rows. */
+  constructor(reader: ByteReader, clock: VectorClock, itemsMax: number = 2 ** 30 - 1) {
+    this.#itemsLeft = itemsMax;
     this.#reader = reader;
     this.#clock = clock;
   }
@@ -158,10 +161,19 @@ export class StateReader {
     return { replica: actor.replica, epoch: actor.epoch, counter: this.counter(actor) };
   }
 
+  /** Reads the length of a list. */
+  count(): number {
+    const count = this.#reader.varint();
+    if (count > this.#reader.remaining) throw this.malformed('list is longer than the state');
+    this.#itemsLeft -= count;
+    if (this.#itemsLeft < 0) throw new TooManyItemsError('state has too many items');
+    return count;
+  }
+
   /** Reads a list whose items must be strictly ascending. */
   list<Item>(compare: (a: Item, b: Item) => number, read: () => Item): readonly Item[] {
     const items: Item[] = [];
-    for (let left = this.#reader.varint(); left > 0; left--) {
+    for (let left = this.count(); left > 0; left--) {
       const item = read();
       const before = items.at(-1);
       if (before !== undefined && compare(before, item) >= 0) throw this.malformed('state out of order');

@@ -101,7 +101,7 @@ export function updateUnnamed(
   const keepsExpiry = !setsExpiry && state !== undefined && (isEmpty || (lives && !hasEndedLifetime(state)));
   const applied = isEmpty && !lives ? [] : changes;
   const next: UnnamedLifetime = {
-    fields: applied.reduce((fields, change) => changeFields(fields, change, writing), start),
+    fields: changeFields(start, applied, writing),
     changedAt: writtenAt,
     expiry: keepsExpiry ? before.expiry : { isFirst, setAt, expiresAt },
     updates: withLatest(before.updates, update, write),

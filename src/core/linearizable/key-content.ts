@@ -105,16 +105,20 @@ export function updateContent(
   const start = before?.fields ?? [];
   let made = start;
   let isCounted = true;
+  let pending: Change[] = [];
   for (const change of changes) {
     if (change.type === 'runningTotal') {
+      made = changeFields(made, pending, write);
+      pending = [];
       const counted = countTotal(made, change, write, stamp);
       if (counted.kind === 'counted-before') continue;
       if (counted.kind !== 'counted') return counted;
       made = counted.fields;
-    } else made = changeFields(made, change, write);
+    } else pending.push(change);
     isCounted = false;
   }
   if (isCounted) return { kind: 'counted-before' };
+  made = changeFields(made, pending, write);
   const shown = made.filter(exists);
   const size = sizeOf(shown);
   const sizeBefore = sizeOf(start.filter(exists));

@@ -80,7 +80,7 @@ function counted(
   write: Write,
   made: { readonly place: Pick<Field, 'path' | 'type'>; readonly rows: Uint8Array; readonly amount: bigint },
 ): CountedTotal {
-  const changed = changeFields(fields, { path, type: 'count', change: made.amount }, write);
+  const changed = changeFields(fields, [{ path, type: 'count', change: made.amount }], write);
   const assignment: Assignment = { ...linearizableWriter, counter: 1, writtenAt: 0, value: made.rows };
   return { kind: 'counted', fields: withField(changed, { ...made.place, dots: [], state: [assignment] }) };
 }

@@ -8,7 +8,7 @@ import { equalBytes } from '../../core/bytes.ts';
 import { isSameField, type Path, valuesOf } from '../../core/crdt/fields.ts';
 import { invalid, OperationError, prefixed } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import { decodeContent, encodeContent } from '../../core/linearizable/key-content.ts';
+import { decodeContent, encodeContent, type KeyContent } from '../../core/linearizable/key-content.ts';
 import type { Lease, LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import { nameOf } from '../../env/key-name.ts';
 import {
@@ -37,7 +37,8 @@ import { type ChangedValue, holds } from '../../linearizable/core/key-request.ts
 import type { Evaluation, KeyPlan } from '../key-steps.ts';
 import type { TransactionKey } from '../transaction.ts';
 
-type Test = (state: LinearizableRecord) => boolean;
+/** The checks of a key share `content`, which decodes its value only once. */
+type Test = (state: LinearizableRecord, content: () => KeyContent | undefined) => boolean;
 type Change = (state: LinearizableRecord, stamp: number, nowMicros: number) => ChangedValue | OperationError;
 
 export interface PlannedTransaction {
@@ -184,7 +185,12 @@ function planOf(
         lease: request.lease,
       }),
     evaluate(state, stamp, nowMicros) {
-      const failedCheck = tests.findIndex((passes) => !passes(state));
+      let decoded: KeyContent | undefined;
+      const content = (): KeyContent | undefined => {
+        decoded ??= state.value && decodeContent(state.value);
+        return decoded;
+      };
+      const failedCheck = tests.findIndex((passes) => !passes(state, content));
       if (failedCheck >= 0) return { failedCheck };
       if (change === undefined) return {};
       if (mustBeAbsent && state.value !== undefined)
@@ -216,16 +222,15 @@ function testOf({ test }: Check, { valueBytesMax }: Bucket): Test {
   const isLower = test.$case === 'atLeast';
   const path = pathOf(test.value.path, isLower ? 'at_least.path' : 'at_most.path');
   const bound = BigInt(test.value.value);
-  return (state) => {
-    const count = countOf(state, path);
+  return (_state, content) => {
+    const count = countOf(content(), path);
     // If another kind of value counted as zero, it would pass an upper bound however large it is.
     return isLower ? (count ?? 0n) >= bound : count !== undefined && count <= bound;
   };
 }
 
 /** Returns zero if there is nothing at the path, and `undefined` if there is only another kind of value. */
-function countOf({ value }: LinearizableRecord, path: Path): bigint | undefined {
-  const content = value && decodeContent(value);
+function countOf(content: KeyContent | undefined, path: Path): bigint | undefined {
   if (content === undefined) return 0n;
   if (content.kind !== 'merged') return undefined;
   const values = valuesOf(content.fields.filter((field) => isSameField(field, { path, type: field.type })));
