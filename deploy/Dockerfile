@@ -1,5 +1,7 @@
 # Build the Kindred image from the repository root:
 #   docker build -f deploy/Dockerfile -t kindred:0.9.0 .
+# A node refuses to start without TLS. To run one that only this machine can reach:
+#   docker run -p 127.0.0.1:7400:7400 -e KINDRED_INSECURE=true IMAGE
 # To use an existing Linux archive instead of building one, add `--build-context archive=DIRECTORY`.
 
 FROM node:24-trixie-slim AS build

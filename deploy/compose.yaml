@@ -8,6 +8,8 @@ x-node: &node
   pull_policy: never
   environment:
     KINDRED_CLUSTER_ID: compose
+    # The nodes have no TLS and accept every caller, so their ports are published only on 127.0.0.1.
+    KINDRED_INSECURE: 'true'
     # Each service name is also its host name.
     KINDRED_MEMBERS: '[{ id: n1, host: n1 }, { id: n2, host: n2 }, { id: n3, host: n3 }]'
     # The HTTP API and the console, at http://localhost:7600.
@@ -51,8 +53,29 @@ services:
     command: [server, --node, n3]
     ports: ['127.0.0.1:7402:7400', '127.0.0.1:7602:7600']
     volumes: ['n3:/var/lib/kindred']
+  # Founds the cluster once. The file in its volume keeps it from founding another if nodes return empty. It stays up afterward,
+  # because `up --wait` fails if a container exits.
+  init:
+    image: kindred:0.9.0
+    pull_policy: never
+    depends_on: [n1, n2, n3]
+    working_dir: /var/lib/kindred
+    entrypoint:
+      - bash
+      - -ec
+      - test -e founded || kindred cluster init -e n1:7400 --timeout 5m; touch founded; exec sleep infinity
+    healthcheck:
+      test: [CMD, test, -e, founded]
+      interval: 2s
+      start_period: 5m
+    stop_signal: SIGKILL
+    read_only: true
+    cap_drop: [ALL]
+    security_opt: ['no-new-privileges:true']
+    volumes: ['init:/var/lib/kindred']
 
 volumes:
+  init:
   n1:
   n2:
   n3:

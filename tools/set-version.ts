@@ -39,7 +39,7 @@ const places: Readonly<Record<string, readonly string[]>> = {
   'deploy/compose.yaml': ['image: kindred:%'],
   'deploy/helm/Chart.yaml': ['version: % appVersion: %'],
   'docs/develop/web-sessions.md': [maven('kindred-db-spring-session')],
-  'docs/operating/deploying.md': ['-t kindred:%'],
+  'docs/operating/deploying.md': ['-t kindred:%', '=true kindred:%'],
   'docs/operating/running.md': ['kindred-%-linux', 'kindred-db-%.tgz'],
 };
 

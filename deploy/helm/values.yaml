@@ -37,11 +37,19 @@ config:
   #   console: true
   #   allowed_hosts: []
 
-# To enable TLS on all ports, name a Secret that contains tls.crt, tls.key and ca.crt, such as one from cert-manager
-# (docs/operating/security.md). For a release "shop" in the namespace "stores", the certificate must cover *.shop-peers.stores.svc for
-# the nodes and shop.stores.svc for clients. Other TLS settings go under config.tls.
+# By default, all ports use TLS, and every caller needs a certificate. The chart generates the certificates, and keeps them across
+# upgrades. For a release "shop", clients use the Secret shop-client-tls. Other TLS settings go under config.tls.
 tls:
+  # To use your own certificates, name two Secrets that contain tls.crt, tls.key and ca.crt, such as those from cert-manager. Argo CD
+  # and `helm template` need them. For a release "shop" in the namespace "stores", the nodes' certificate must cover
+  # *.shop-peers.stores.svc and shop.stores.svc.
   secret: ''
+  # A client certificate from the same CA, for the controller and the backup scheduler.
+  clientSecret: ''
+
+# Allows plaintext and unauthenticated callers. Without tls.secret and config.tls, it turns TLS off, so that every pod of the Kubernetes
+# cluster can read and change all data.
+insecure: false
 
 # Additional environment variables, volumes and mounts for the nodes, in the syntax of a pod spec. A variable overrides both the
 # same setting in config and a variable of the same name that the chart or the image sets.
@@ -95,7 +103,7 @@ backup:
   # Further options of `kindred backup`, such as --local or --no-encryption. After you have restored a backup into a new cluster, add
   # the --take-over=CLUSTER that the scheduler's log suggests. It is safe to leave it here, because it names only the lost cluster.
   extraArgs: []
-  # Use these for the AWS_* variables, KINDRED_TOKEN and a client certificate.
+  # Use these for the AWS_* variables and KINDRED_TOKEN.
   extraEnv: []
   extraVolumes: []
   extraVolumeMounts: []

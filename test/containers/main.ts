@@ -8,7 +8,7 @@ import { Argument, Command } from 'commander';
 import { root } from '../../tools/command.ts';
 import { previousRelease, releaseCommits } from '../../tools/releases.ts';
 
-const scenarios = ['drains', 'zones', 'growth', 'shards'];
+const scenarios = ['upgrade', 'drains', 'zones', 'growth', 'shards'];
 const cache = process.env['CI_CACHE'] ?? join(homedir(), '.cache/kindred-ci');
 const images = join(cache, 'containers');
 const install = join(root, '.ci/install');
@@ -29,7 +29,8 @@ program
   .action(async (chosen: readonly string[]) => {
     for (const need of ['container-tools', 'conda-packages', 'pod-runtime']) await run(install, need);
     await run(here('build-image'), images);
-    if (chosen.includes('drains')) await run(here('build-image'), images, releaseCommits[previousRelease]);
+    if (chosen.includes('upgrade') || chosen.includes('drains'))
+      await run(here('build-image'), images, releaseCommits[previousRelease]);
     await run(here('with-kubelet'), cache, process.execPath, here('kubernetes.ts'), ...chosen);
   });
 program

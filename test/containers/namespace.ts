@@ -21,10 +21,13 @@ export function eventually<Result>(check: () => Result | Promise<Result>): Promi
   return eventuallyWithin(check, 420_000);
 }
 
-/** Returns the commands in the first code block under a heading of the Kubernetes guide. */
-export function procedure(heading: string): readonly string[] {
-  const page = readFileSync(join(root, 'docs/operating/kubernetes.md'), 'utf8');
-  const block = new RegExp(`^### ${heading}\n[^]*?\`\`\`sh\n([^]*?)\n\`\`\``, 'm').exec(page)?.[1];
+/** Returns the commands in the first code block under a heading of the Kubernetes guide or its reference. */
+export function procedure(
+  heading: string,
+  folder: 'operating' | 'reference' = 'operating',
+): readonly string[] {
+  const page = readFileSync(join(root, 'docs', folder, 'kubernetes.md'), 'utf8');
+  const block = new RegExp(`^##+ ${heading}\n[^]*?\`\`\`sh\n([^]*?)\n\`\`\``, 'm').exec(page)?.[1];
   return block?.split(/(?<!\\)\n/) ?? assert.fail(`the guide has no procedure "${heading}"`);
 }
 
@@ -120,13 +123,13 @@ export class Namespace {
     }
   }
 
-  /** Installs the release "shop" so that it fits on one small machine. */
-  async install(chart: string, flags: string): Promise<void> {
-    await this.sh(`helm install shop ${chart} --set shareMachines=true,image.pullPolicy=Never,storage.storageClass=${this.name} \
+  /** Installs the release "shop" so that it fits on one small machine. Returns the chart's notes. */
+  install(chart: string, flags: string): Promise<string> {
+    return this.sh(`helm install shop ${chart} --set shareMachines=true,image.pullPolicy=Never,storage.storageClass=${this.name} \
       --set-string resources.requests.cpu=10m --set resources.requests.memory=100Mi,config.cluster.partitions=16 ${flags}`);
   }
 
-  /** Sets what the production checklist asks for after the first start. Restarting the pods together is faster than a rollout. */
+  /** Sets what the previous release's checklist asks for after the first start. Restarting the pods together is faster than a rollout. */
   async followChecklist(chart: string): Promise<void> {
     await this.sh(`helm upgrade shop ${chart} --reuse-values --set config.initial_cluster_state=existing`);
     await this.deletePods('-l app.kubernetes.io/name=kindred');
@@ -149,20 +152,26 @@ export class Namespace {
     return join(this.directory, 'deploy/helm');
   }
 
-  /** Creates one certificate for the releases "shop" and "shop2" and for their clients. Returns the flags that make Helm use it. */
-  async createCertificate(): Promise<string> {
+  /** Creates the Secrets "shop-tls" for the nodes and "shop-admin" for their callers, and uses the second from now on. */
+  async createCertificates(): Promise<void> {
     const newKey = 'openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 90';
-    const names = ['shop', 'shop2'].flatMap((release) => [release, `*.${release}-peers`]);
+    const issue = (secret: string, extensions: string): string => `mkdir ${secret}; cp ca.crt ${secret}
+      ${newKey} -subj /CN=${secret} -keyout ${secret}/tls.key -out ${secret}/tls.crt -CA ca.crt -CAkey ca.key \
+        -addext basicConstraints=CA:FALSE ${extensions}
+      kubectl create secret generic ${secret} --from-file=${secret}`;
+    const names = ['shop', '*.shop-peers'].map((name) => `DNS:${name}.${this.name}.svc`);
     await this.sh(`cd ${this.directory}
       ${newKey} -subj /CN=ca -keyout ca.key -out ca.crt
-      ${newKey} -subj /CN=shop -keyout tls.key -out tls.crt -CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE \
-        -addext 'subjectAltName=${names.map((name) => `DNS:${name}.${this.name}.svc`)}' -addext extendedKeyUsage=serverAuth,clientAuth
-      kubectl create secret generic shop-tls --from-file=tls.crt --from-file=tls.key --from-file=ca.crt`);
-    const files = ['ca.crt', 'tls.crt', 'tls.key'].map((name) => join(this.directory, name));
-    const [ca, cert, key] = files.map((file) => readFileSync(file));
-    this.tls = { ca, cert, key };
-    Object.assign(this.environment, { KINDRED_CA: files[0], KINDRED_CERT: files[1], KINDRED_KEY: files[2] });
-    return '--set tls.secret=shop-tls,config.tls.client_certificates=required';
+      ${issue('shop-tls', `-addext 'subjectAltName=${names}' -addext extendedKeyUsage=serverAuth,clientAuth`)}
+      ${issue('shop-admin', '-addext extendedKeyUsage=clientAuth')}`);
+    this.#useCertificate('shop-admin');
+  }
+
+  /** Downloads the client certificate that the chart has generated for a release, and uses it from now on. */
+  async downloadCertificate(release: string): Promise<void> {
+    const commands = procedure('Generated certificates', 'reference').join('\n');
+    await this.sh(`cd ${this.directory}; ${commands.replace('release=shop', `release=${release}`)}`);
+    this.#useCertificate(release);
   }
 
   /** Returns the address of a release's client service. */
@@ -302,6 +311,13 @@ export class Namespace {
         echo "== The log of $pod"; kubectl logs $pod --tail 30
       done
       true`);
+  }
+
+  #useCertificate(folder: string): void {
+    const files = ['ca.crt', 'tls.crt', 'tls.key'].map((name) => join(this.directory, folder, name));
+    const [ca, cert, key] = files.map((file) => readFileSync(file));
+    this.tls = { ca, cert, key };
+    Object.assign(this.environment, { KINDRED_CA: files[0], KINDRED_CERT: files[1], KINDRED_KEY: files[2] });
   }
 
   /** Returns the response of `/readyz?strict`. */

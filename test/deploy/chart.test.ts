@@ -42,6 +42,7 @@ interface StatefulSet extends Manifest {
         readonly nodeSelector?: Readonly<Record<string, string>>;
         readonly containers: readonly [
           {
+            readonly command?: readonly string[];
             readonly args: readonly string[];
             readonly image: string;
             readonly env: readonly { readonly name: string; readonly value?: string }[];
@@ -51,6 +52,11 @@ interface StatefulSet extends Manifest {
     };
   };
 }
+
+/** `helm template` can't generate certificates, so most tests name their own. */
+const ownCertificates = 'tls.secret=shop-tls,tls.clientSecret=shop-admin';
+const noCertificates = 'tls.secret=,tls.clientSecret=';
+const open = `${noCertificates},insecure=true`;
 
 async function render(...values: readonly string[]): Promise<readonly Manifest[]> {
   const { exitCode, stdout, output } = await runCommand('helm', [
@@ -62,7 +68,7 @@ async function render(...values: readonly string[]): Promise<readonly Manifest[]
     // When built from source, Helm assumes a very old Kubernetes version.
     '--kube-version',
     '1.30.0',
-    ...values.flatMap((value) => ['--set', value]),
+    ...[ownCertificates, ...values].flatMap((value) => ['--set', value]),
   ]);
   expect(exitCode, output).toBe(0);
   return parseAllDocuments(stdout).map((document) => {
@@ -136,12 +142,12 @@ test('clients of the service may discover the pods, unless the values forbid it'
 });
 
 test.for(['nodes=3', 'addedNodes=1', 'shards=2'])(
-  'with %s, the budget gives up one synced pod without the controller',
+  'with %s, the budget counts synced pods, and leaves its limit to the controller',
   async (values, context) => {
     needProgram('helm', context);
     const manifests = await render(values);
     const budgets = manifests.filter(({ kind }) => kind === 'PodDisruptionBudget');
-    expect(budgets).toMatchObject([{ spec: { maxUnavailable: 1 } }]);
+    expect(budgets.map(({ spec = {} }) => Object.keys(spec))).toEqual([['selector']]);
     for (const set of manifests.filter(({ kind }) => kind === 'StatefulSet'))
       expect(JSON.stringify(set)).toContain('"path":"/readyz?synced"');
   },
@@ -182,7 +188,14 @@ test.for([
     cpSync(chart, copy, { recursive: true });
     const notes = `{{ define "notes" }}${readDeployed('helm/templates/NOTES.txt')}{{ end }}`;
     writeFileSync(join(copy, 'templates/notes.yaml'), `${notes}notes: {{ include "notes" . | toJson }}`);
-    const flags = ['--kube-version', '1.30.0', '--show-only', 'templates/notes.yaml', '--set', values];
+    const flags = [
+      '--kube-version',
+      '1.30.0',
+      '--show-only',
+      'templates/notes.yaml',
+      '--set',
+      `${open},${values}`,
+    ];
     const { exitCode, stdout, output } = await runCommand('helm', ['template', copy, ...flags]);
     expect(exitCode, output).toBe(0);
     if (warning === undefined) expect(stdout).not.toContain('WARNING');
@@ -198,9 +211,9 @@ test('a pod has time to drain, and to report its stuck shards', async (context) 
   expect(await podOf('config.timeouts.drain_ms=45500')).toMatchObject({ terminationGracePeriodSeconds: 66 });
 });
 
-test('all nodes use the certificate from the TLS secret', async (context) => {
+test('all nodes use the certificate from the TLS secret, and require one from every caller', async (context) => {
   needProgram('helm', context);
-  const manifests = await render('tls.secret=shop-tls', 'config.tls.client_certificates=required');
+  const manifests = await render();
   for (const { tls } of await configurations(manifests)) {
     expect(tls).toMatchObject({
       certificate: '/etc/kindred-tls/tls.crt',
@@ -217,11 +230,7 @@ test('the client service exposes the HTTP API only if it is enabled, under names
   const serviceOf = (manifests: readonly Manifest[]): object | undefined =>
     manifests.find(({ kind }) => kind === 'Service')?.spec;
   expect(serviceOf(await render())).toMatchObject({ ports: [{ port: 7400 }] });
-  const manifests = await render(
-    'config.http.api=true',
-    'config.http.allowed_hosts={db.example.com}',
-    'tls.secret=shop-tls',
-  );
+  const manifests = await render('config.http.api=true', 'config.http.allowed_hosts={db.example.com}');
   expect(serviceOf(manifests)).toMatchObject({
     ports: [{ port: 7400 }, { port: 7600, appProtocol: 'https' }],
   });
@@ -256,7 +265,7 @@ test('each zone has a StatefulSet that is pinned to it', async (context) => {
     '--kube-version',
     '1.30.0',
     '--set',
-    'nodes=4',
+    `${open},nodes=4`,
     '--set',
     'zones={a,b,c}',
   ]);
@@ -305,11 +314,11 @@ test('any zone name gives valid pod names, and the nodes keep the original name 
 });
 
 test.for([
-  [[], undefined, 'kubernetes.io/h2c'],
-  [['tls.secret=shop-tls'], 'https', 'https'],
-  [['tls.secret=shop-tls', 'config.tls.metrics=off'], undefined, 'https'],
-  [['tls.secret=shop-tls', 'config.tls.clients=optional'], undefined, 'kubernetes.io/h2c'],
-  [['config.tls.certificate=/mounted/tls.crt'], 'https', 'https'],
+  [[open], undefined, 'kubernetes.io/h2c'],
+  [[], 'https', 'https'],
+  [['insecure=true', 'config.tls.metrics=off'], undefined, 'https'],
+  [['insecure=true', 'config.tls.clients=optional'], undefined, 'kubernetes.io/h2c'],
+  [[open, 'config.tls.certificate=/mounted/tls.crt'], 'https', 'https'],
 ] as const)(
   'with %j, Prometheus gets the scheme %s and gateways get %s',
   async ([values, scheme, appProtocol], context) => {
@@ -326,7 +335,6 @@ test('the listen address, extra variables and extra volumes reach the nodes', as
   needProgram('helm', context);
   const manifests = await render(
     'config.listen.host=::',
-    'tls.secret=shop-tls',
     'extraEnv[0].name=KINDRED_TLS_CA,extraEnv[0].value=/etc/trust/bundle.pem',
     'extraVolumes[0].name=trust,extraVolumes[0].configMap.name=trust',
     'extraVolumeMounts[0].name=trust,extraVolumeMounts[0].mountPath=/etc/trust',
@@ -357,6 +365,7 @@ test("the scheduler runs only if there is a repository, and makes a backup with 
   expect(await schedulerPod('backup=null')).toBeUndefined();
   await using cluster = await RealCluster.start({ nodes: 1 });
   const pod = await schedulerPod(
+    open,
     `backup.repo=${join(directory, 'repository')},backup.keySecret=shop-key,backup.every=30m,backup.keep=null`,
     `backup.extraEnv[0].name=KINDRED_ENDPOINT,backup.extraEnv[0].value=${cluster.nodes[0]?.address}`,
   );
@@ -382,7 +391,7 @@ test('the scheduler needs a key unless encryption is off, and gets only the CA o
   needProgram('helm', context);
   const repository = 'backup.repo=s3://acme/shop';
   await expect(render(repository)).rejects.toThrow('backups need either backup.keySecret');
-  const values = [repository, 'backup.extraArgs={--no-encryption}', 'tls.secret=shop-tls'];
+  const values = [repository, 'backup.extraArgs={--no-encryption}', 'tls.clientSecret=,insecure=true'];
   const endpoint = { name: 'KINDRED_ENDPOINT', value: 'shop.stores.svc:7400' };
   expect((await schedulerPod(...values))?.spec).toMatchObject({
     containers: [{ env: [{ name: 'KINDRED_CA', value: '/etc/kindred-tls/ca.crt' }, endpoint] }],
@@ -392,10 +401,10 @@ test('the scheduler needs a key unless encryption is off, and gets only the CA o
   expect(plain?.spec.containers[0].env).toEqual([endpoint]);
 });
 
-/** Returns the pod templates of the StatefulSets and Deployments by name, with the backup scheduler. */
+/** Returns the pod templates of all workloads by name, with the backup scheduler. */
 async function podTemplates(...values: readonly string[]): Promise<Readonly<Record<string, object>>> {
   const manifests = await render('backup.repo=s3://acme/shop,backup.keySecret=shop-key', ...values);
-  const workloads = manifests.filter(({ kind }) => ['StatefulSet', 'Deployment'].includes(kind));
+  const workloads = manifests.filter(({ kind }) => ['StatefulSet', 'Deployment', 'Job'].includes(kind));
   return Object.fromEntries(
     (workloads as StatefulSet[]).map(({ metadata, spec }) => [metadata.name, spec.template]),
   );
@@ -407,7 +416,7 @@ test("every pod gets the operator's placement and metadata, and keeps its own", 
     'zones={a,b,c},addedNodes=3,nodeSelector.pool=db,tolerations[0].key=db,priorityClassName=high',
     'podLabels.team=carts,podAnnotations.owner=ops',
   );
-  expect(Object.keys(pods)).toHaveLength(8);
+  expect(Object.keys(pods)).toHaveLength(9);
   for (const pod of Object.values(pods))
     expect(pod).toMatchObject({
       metadata: {
@@ -422,6 +431,51 @@ test("every pod gets the operator's placement and metadata, and keeps its own", 
   });
   expect(pods['shop-controller']).toHaveProperty('spec.nodeSelector', { pool: 'db' });
 });
+
+test("only the nodes' pods get the nodes' key", async (context) => {
+  needProgram('helm', context);
+  const holders = async (secret: string): Promise<readonly string[]> =>
+    Object.entries(await podTemplates()).flatMap(([name, pod]) =>
+      JSON.stringify(pod).includes(`"${secret}"`) ? name : [],
+    );
+  expect(await holders('shop-tls')).toEqual(['shop']);
+  expect((await holders('shop-admin')).toSorted()).toEqual(['shop-backup', 'shop-controller']);
+  expect((await podTemplates('tls.clientSecret=,insecure=true'))['shop-controller']).toHaveProperty(
+    'spec.volumes.2.secret.items',
+    [{ key: 'ca.crt', path: 'ca.crt' }],
+  );
+});
+
+test('insecure reaches the nodes in a variable, unless their image would reject it', async (context) => {
+  needProgram('helm', context);
+  const manifests = await render(open);
+  expect((await configurations(manifests))[0]).toMatchObject({ insecure: true, tls: { clients: 'off' } });
+  expect(JSON.stringify(manifests.find(({ kind }) => kind === 'ConfigMap'))).not.toContain('insecure');
+  expect(JSON.stringify(await render())).not.toContain('KINDRED_INSECURE');
+  expect(JSON.stringify(await render(open, `image.tag=${previousRelease}`))).not.toContain(
+    'KINDRED_INSECURE',
+  );
+});
+
+test.for([
+  ['', 0],
+  ['shop-0 shop-2 shop-added-0 elsewhere', 0],
+  ['shop-0 shop-added-0 shop-added-1', 1],
+] as const)(
+  'with the members "%s", the check before a rollback exits with %i',
+  async ([members, code], context) => {
+    needProgram('helm', context);
+    const job = (await render('addedNodes=1')).find(({ kind }) => kind === 'Job') as StatefulSet;
+    const [{ command = [], env }] = job.spec.template.spec.containers;
+    const { exitCode, output } = await runCommand('env', [
+      `PODS=${env[0]?.value}`,
+      `MEMBERS=${members}`,
+      ...command,
+    ]);
+    expect(exitCode, output).toBe(code);
+    expect(output.includes('--remove shop-added-1')).toBe(code === 1);
+  },
+);
 
 test('an affinity adds to the rule that keeps the nodes apart, and the other pods get only its rules about machines', async (context) => {
   needProgram('helm', context);
@@ -448,6 +502,14 @@ test.for([
   ['podLabels.kindred/added=yes', 'its own value of kindred/added'],
   ['podAnnotations.prometheus\\.io/port=http', 'its own value of prometheus.io/port'],
   ['zones={a,b,c},nodeSelector.topology\\.kubernetes\\.io/zone=a', 'nodeSelector contradicts zones'],
+  [noCertificates, 'it would replace its certificates at every sync'],
+  ['tls.clientSecret=', 'If running clients have none, set insecure=true'],
+  ['tls.clientSecret=,insecure=true,config.tls.client_certificates=required', 'Set tls.clientSecret'],
+  ['tls.clientSecret=shop-tls', 'only the nodes may hold their key'],
+  ['config.tls.metrics=off', 'Set config.tls.metrics=required, or allow it with insecure=true'],
+  ['extraEnv[0].name=KINDRED_TLS_PEERS,extraEnv[0].value=optional', 'tls.peers is optional'],
+  ['config.tls.client_certificates=off', 'Set config.tls.client_certificates=optional'],
+  ['config.insecure=true', 'set insecure instead'],
 ] as const)('the chart rejects %s', async ([values, message], context) => {
   needProgram('helm', context);
   await expect(render(values)).rejects.toThrow(message);
@@ -586,7 +648,11 @@ test.for([previousRelease, '0.2.0'] as const)(
     await sh(`git show ${releaseCommits[release]}:deploy/helm/values.yaml >${old}/deploy/helm/values.yaml`);
     await sh(`helm install shop ${old}/deploy/helm`);
     await pretendFormed(sh, 3);
-    await sh(upgradeShop);
+    await expect(sh(upgradeShop)).rejects.toThrow('To keep it open to every pod, set insecure=true');
+    await expect(sh(`${upgradeShop} --set config.tls.client_certificates=required`)).rejects.toThrow(
+      'from off to required',
+    );
+    await sh(`${upgradeShop} --set insecure=true`);
     const pod = JSON.parse(await sh('kubectl get statefulset shop -o jsonpath={.spec.template.spec}'));
     expect(pod).toMatchObject({
       affinity: { podAntiAffinity: {} },
@@ -597,23 +663,54 @@ test.for([previousRelease, '0.2.0'] as const)(
 );
 
 test(
-  'the commands in the notes work from any namespace, wait for the cluster, and keep the values',
+  'the chart generates its certificates once, and only an installation may found a cluster',
   withPlane,
   async (context) => {
-    const sh = await namespace('notes', context);
-    const elsewhere = await namespace('elsewhere', context);
-    const notes = await sh('helm install store deploy/helm --set image.tag=custom');
-    const [wait, setExisting = ''] = notes.match(/^ {2}\S(.*\\\n)*.*/gm) ?? [];
-    expect(setExisting).toContain(`${wait} && `);
-    await elsewhere(setExisting.replace('rollout status', 'rollout status --watch=false'));
-    expect(JSON.parse(await sh('helm get values store --output json'))).toEqual({
-      image: { tag: 'custom' },
-      config: { initial_cluster_state: 'existing' },
-    });
-    expect(await sh('helm get notes store')).not.toContain('initial_cluster_state=new');
-    const published = await sh(
-      'helm install other deploy/helm --dry-run=server --set image.repository=ghcr.io/kindred-db/kindred',
+    const sh = await namespace('generated', context);
+    const certificates = async (): Promise<Readonly<Record<string, Readonly<Record<string, string>>>>> => {
+      const { items } = JSON.parse(await sh('kubectl get secrets -l app.kubernetes.io/name=kindred -o json'));
+      return Object.fromEntries(
+        items.map(({ metadata, data }: Manifest & { data: object }) => [metadata.name, data]),
+      );
+    };
+    const settings = async (): Promise<unknown> =>
+      JSON.parse(await sh("kubectl get deployment shop-controller -o jsonpath='{..env[0].value}'"));
+    expect(await sh('helm install shop deploy/helm')).toContain(
+      'kubectl --namespace generated exec deployment/shop-controller -- kindred put',
     );
-    expect(published).toMatch(/upgrade other oci:\S+ --version [\d.]+\S* --reuse-values/);
+    expect(await settings()).toMatchObject({ isInstall: true });
+    const first = await certificates();
+    expect(Object.keys(first)).toHaveLength(5);
+
+    expect(await sh('helm upgrade shop deploy/helm')).toContain(
+      'cluster init -e shop-0.shop-peers.generated.svc:7400',
+    );
+    expect(await settings()).toMatchObject({ isInstall: false });
+    await expect(sh(`${upgradeShop} --set insecure=true`)).rejects.toThrow('from required to off');
+    await sh('helm uninstall shop; helm install shop deploy/helm');
+    expect(await certificates()).toEqual(first);
+
+    await sh(`kubectl delete secret shop-client-tls; ${upgradeShop}`);
+    const renewed = (await certificates())['shop-client-tls'];
+    expect(renewed?.['tls.key']).not.toBe(first['shop-client-tls']?.['tls.key']);
+    expect(renewed?.['ca.crt']).toBe(first['shop-ca-tls']?.['tls.crt']);
+    await expect(sh(`kubectl delete secret shop-client-tls shop-ca-tls; ${upgradeShop}`)).rejects.toThrow(
+      'Restore one of them',
+    );
+  },
+);
+
+test(
+  'the budget allows no eviction until it has a limit, which an upgrade keeps',
+  withPlane,
+  async (context) => {
+    const sh = await namespace('budget', context);
+    const status = (): Promise<string> =>
+      sh("kubectl get pdb shop -o jsonpath='{.status.currentHealthy} {.status.disruptionsAllowed}'");
+    await sh('helm install shop deploy/helm');
+    await pretendFormed(sh, 3);
+    await eventually(async () => expect(await status()).toBe('3 0'));
+    await sh(`kubectl patch pdb shop -p '{"spec":{"maxUnavailable":2}}'; ${upgradeShop}`);
+    await eventually(async () => expect(await status()).toBe('3 2'));
   },
 );

@@ -12,12 +12,13 @@ interface Service {
   readonly pull_policy?: string;
   readonly command: readonly string[];
   readonly environment: Readonly<Record<string, string>>;
-  readonly ports: readonly string[];
+  readonly ports?: readonly string[];
 }
 
 const { services } = parseDeployed<{
   readonly services: Readonly<Record<string, Service>>;
 }>('compose.yaml');
+const { init, ...nodes } = services;
 const directory = mkdtempSync(join(tmpdir(), 'kindred-compose-'));
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
@@ -46,15 +47,17 @@ test('the files that the image admits are enough to build the archive', { tags: 
 });
 
 test('only this machine can reach the nodes, which have no access control', () => {
-  for (const { ports } of Object.values(services))
-    expect(ports.map((port) => port.replace(/:\d+:/, ' '))).toEqual(['127.0.0.1 7400', '127.0.0.1 7600']);
+  for (const { ports } of Object.values(nodes))
+    expect(ports?.map((port) => port.replace(/:\d+:/, ' '))).toEqual(['127.0.0.1 7400', '127.0.0.1 7600']);
+  expect(init).not.toHaveProperty('ports');
+  expect(imageSettings().environment).not.toHaveProperty('KINDRED_INSECURE');
 });
 
-test.each(Object.entries(services))('a node accepts the settings of %s', async (name, service) => {
+test.each(Object.entries(nodes))('a node accepts the settings of %s', async (name, service) => {
   const config = await configurationOf(service.command, {
     ...imageSettings().environment,
     ...service.environment,
   });
-  expect(config.node).toBe(name);
+  expect(config).toMatchObject({ node: name, insecure: true });
   expect(config.http).toMatchObject({ api: true, console: true });
 });

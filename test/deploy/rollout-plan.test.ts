@@ -1,11 +1,26 @@
 /** Unit tests for the controller's decisions. test/containers runs the whole controller. */
 
 import { expect, test } from 'vitest';
-import { type PeerView, type PodState, plan, type Step } from '../../deploy/helm/controller/plan.ts';
+import {
+  type PeerView,
+  type PodState,
+  plan,
+  planFounding,
+  type Step,
+} from '../../deploy/helm/controller/plan.ts';
 
 function pod(name: string, state: Partial<PodState> = {}): PodState {
   const phase = state.phase ?? 'ready';
-  return { name, phase, isStable: phase === 'ready', isOutdated: true, hasRemovedData: false, ...state };
+  const hasStarted = phase === 'ready' || phase === 'unready';
+  return {
+    name,
+    phase,
+    hasStarted,
+    isStable: phase === 'ready',
+    isOutdated: true,
+    hasRemovedData: false,
+    ...state,
+  };
 }
 
 const view = (peers: Readonly<Record<string, boolean>>): PeerView => new Map(Object.entries(peers));
@@ -115,4 +130,26 @@ test.each<[string, readonly PodState[], Step]>([
   ],
 ])('while a store is rebuilding, %s', (_, pods, step) => {
   expect(plan(pods, allUp, { objecting: ['c'] })).toMatchObject({ step });
+});
+
+test('the budget makes room only for an initial pod that no node lists as a member', () => {
+  const pods = [pod('a'), pod('b'), pod('c'), pod('d', { phase: 'stopped', ...current })];
+  const initialPods = ['a', 'b', 'd'];
+  expect(plan(pods, allUp, { initialPods })).toMatchObject({ retired: ['d'], step: { kind: 'evict' } });
+  expect(plan(pods, [...allUp, view({ d: false })], { initialPods }).retired).toEqual([]);
+  expect(plan(pods, [], { initialPods }).retired).toEqual([]);
+  expect(plan(pods, allUp, { initialPods: ['a', 'b', 'c'] }).retired).toEqual([]);
+});
+
+test.each([
+  ['founds the cluster of a new release', 'unready', {}, { kind: 'found' }],
+  ['waits for a pod that may have data', 'stopped', {}, { kind: 'wait', pods: ['b'] }],
+  ['adopts the cluster in the volumes', 'ready', {}, { kind: 'founded' }],
+  ['founds nothing when pods return empty', 'unready', { wasFounded: true }, { kind: 'founded' }],
+  ['founds nothing after an upgrade', 'unready', { isInstall: false }, { kind: 'ask' }],
+] as const)('the controller %s', (_, phase, options, step) => {
+  const pods = [pod('a', { phase: 'unready' }), pod('b', { phase }), pod('added', { phase: 'absent' })];
+  expect(
+    planFounding(pods, { wasFounded: false, isInstall: true, initialPods: ['a', 'b'], ...options }),
+  ).toEqual(step);
 });

@@ -30,6 +30,8 @@ export interface Pod {
     }[];
     readonly containerStatuses?: readonly {
       readonly name: string;
+      /** Whether the startup probe has passed. */
+      readonly started?: boolean;
       readonly state: ContainerState;
       readonly lastState?: ContainerState;
     }[];

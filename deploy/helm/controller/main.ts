@@ -1,13 +1,15 @@
 /**
- * The controller of one Helm release. It restarts outdated pods one at a time, publishes the cluster's members, and deletes the
- * volumes of removed nodes. ADR 28 explains why StatefulSets can't do this alone.
+ * The controller of one Helm release. It founds the cluster, restarts outdated pods one at a time, publishes the cluster's members,
+ * sets the disruption budget, and deletes the volumes of removed nodes. ADR 28 explains why StatefulSets can't do this alone.
  */
 
+import { execFile } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
 import { callApi, type Pod, type StatefulSet } from './kubernetes.ts';
 import { type MetricsAddress, readObjection, readPeerView } from './peer-view.ts';
-import { type PeerView, type PodState, plan, type Step } from './plan.ts';
+import { type PeerView, type PodState, plan, planFounding, type Step } from './plan.ts';
 
 /** Written by templates/controller.yaml. */
 interface Settings {
@@ -18,6 +20,8 @@ interface Settings {
   readonly sets: readonly string[];
   /** Pods whose volume claims the controller may delete. */
   readonly resettable: readonly string[];
+  readonly initialPods: readonly string[];
+  readonly isInstall: boolean;
   readonly minReadySeconds: number;
   readonly tlsDirectory?: string;
   /** The readiness probe checks for this file, so that `helm upgrade --wait` waits for the rollout. */
@@ -25,8 +29,10 @@ interface Settings {
 }
 
 const settings = JSON.parse(process.env['SETTINGS'] as string) as Settings;
-const { release, namespace } = settings;
+const { release, namespace, initialPods } = settings;
 const core = `/api/v1/namespaces/${namespace}`;
+const published = `${core}/configmaps/${release}-members`;
+const budget = `/apis/policy/v1/namespaces/${namespace}/poddisruptionbudgets/${release}`;
 const selector = `labelSelector=${encodeURIComponent(`app.kubernetes.io/name=kindred,app.kubernetes.io/instance=${release}`)}`;
 const busyPollMs = 1_000;
 const idlePollMs = 5_000;
@@ -54,7 +60,14 @@ function readyPeriod({ metadata, status }: Pod): string | undefined {
 
 function stateOf(name: string, pod: Pod | undefined, set: StatefulSet): PodState {
   if (pod === undefined || pod.metadata.deletionTimestamp !== undefined)
-    return { name, phase: 'absent', isStable: false, isOutdated: false, hasRemovedData: false };
+    return {
+      name,
+      phase: 'absent',
+      hasStarted: false,
+      isStable: false,
+      isOutdated: false,
+      hasRemovedData: false,
+    };
   const container = pod.status.containerStatuses?.find((status) => status.name === 'kindred');
   const exit = container?.state.terminated ?? container?.lastState?.terminated;
   const sinceMs = readySinceMs.get(readyPeriod(pod) ?? '');
@@ -62,6 +75,7 @@ function stateOf(name: string, pod: Pod | undefined, set: StatefulSet): PodState
   return {
     name,
     phase: sinceMs === undefined ? unreadyPhase : 'ready',
+    hasStarted: container?.started === true,
     isStable: sinceMs !== undefined && performance.now() - sinceMs >= settings.minReadySeconds * 1000,
     isOutdated: pod.metadata.labels?.['controller-revision-hash'] !== set.status.updateRevision,
     // Exit code 3 also reports a failed disk, whose data must stay.
@@ -70,12 +84,14 @@ function stateOf(name: string, pod: Pod | undefined, set: StatefulSet): PodState
   };
 }
 
+const hostOf = (pod: string): string => `${pod}.${release}-peers.${namespace}.svc`;
+
 function addressOf({ metadata: { name, annotations }, status }: Pod): MetricsAddress {
   const { tlsDirectory: directory } = settings;
   return {
     host: status.podIP as string,
     port: Number(annotations?.['prometheus.io/port']),
-    tls: directory ? { directory, servername: `${name}.${release}-peers.${namespace}.svc` } : undefined,
+    tls: directory ? { directory, servername: hostOf(name) } : undefined,
   };
 }
 
@@ -144,6 +160,25 @@ async function execute(step: Step, podOf: ReadonlyMap<string, Pod>): Promise<voi
   }
 }
 
+/** Founds the cluster of a new release, and records that the release has one. */
+async function ensureFounded(states: readonly PodState[]): Promise<void> {
+  const { data = {} } = await callApi<{ data?: Record<string, string> }>('GET', published);
+  const wasFounded = 'founded' in data || 'members' in data;
+  const step = planFounding(states, { wasFounded, isInstall: settings.isInstall, initialPods });
+  const init = ['cluster', 'init', '-e', `${hostOf(initialPods[0] as string)}:7400`];
+  if (step.kind === 'wait') log(`waiting for ${step.pods.join(', ')} to start, to found the cluster`);
+  if (step.kind === 'ask')
+    log(
+      `no pod is ready, and an upgrade never founds a cluster. If this release never had data, run: kubectl --namespace ${namespace} exec deployment/${release}-controller -- kindred ${init.join(' ')}`,
+    );
+  if (step.kind === 'wait' || step.kind === 'ask') return;
+  if (step.kind === 'found') {
+    log('founding the cluster');
+    await promisify(execFile)('kindred', [...init, '--timeout', '15s']);
+  }
+  if (!('founded' in data)) await callApi('PATCH', published, { data: { founded: 'true' } });
+}
+
 /** Runs one reconciliation pass. Returns true if nothing is in progress. */
 async function reconcile(): Promise<boolean> {
   const list = async <Item>(path: string): Promise<readonly Item[]> =>
@@ -161,11 +196,12 @@ async function reconcile(): Promise<boolean> {
   const ready = pods.filter((pod) => readyPeriod(pod) !== undefined);
   const views = await readViews(ready);
   objecting = await readObjecting(ready);
-  const { members, removed, step } = plan(states, views, { objecting });
+  const { members, removed, retired, step } = plan(states, views, { objecting, initialPods });
 
+  await update(budget, 'spec', { maxUnavailable: 1 + retired.length });
   if (views.length > 0) {
     const data = { members: members.join(' '), count: String(members.length) };
-    await update(`${core}/configmaps/${release}-members`, 'data', data);
+    await update(published, 'data', data);
   }
 
   const isCurrent = ({ metadata, status }: StatefulSet): boolean =>
@@ -180,7 +216,7 @@ async function reconcile(): Promise<boolean> {
   }
 
   for (const { name } of states)
-    if (!members.includes(name))
+    if (!members.includes(name) && !retired.includes(name))
       log(`drains wait for ${name}, which is not a member. Add it, or lower addedNodes`);
   const reset = removed.find((name) => settings.resettable.includes(name));
   if (reset === undefined) await execute(step, podOf);
@@ -190,7 +226,9 @@ async function reconcile(): Promise<boolean> {
     await callApi('DELETE', `${core}/persistentvolumeclaims/data-${reset}`);
     await deletePod(podOf.get(reset) as Pod);
   }
-  return step.kind === 'done' && members.length === states.length;
+  // This comes last, so that a founding that keeps failing can't hold up a rollout that would fix it.
+  await ensureFounded(states);
+  return step.kind === 'done' && members.length + retired.length === states.length;
 }
 
 // As process 1 of its container, Node would otherwise ignore the signal.

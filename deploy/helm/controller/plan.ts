@@ -5,6 +5,8 @@ export interface PodState {
   readonly name: string;
   /** `absent`: the pod is terminating or doesn't exist. `stopped`: the pod exists, but its container isn't running. */
   readonly phase: 'absent' | 'stopped' | 'unready' | 'ready';
+  /** Whether the node responds to health checks. */
+  readonly hasStarted?: boolean;
   /** Whether the pod has been ready for at least `minReadySeconds`. */
   readonly isStable: boolean;
   /** Whether the pod was created from an earlier template of its StatefulSet. */
@@ -30,19 +32,49 @@ export interface Plan {
   readonly members: readonly string[];
   /** Pods whose volumes hold only the data of a removed node. */
   readonly removed: readonly string[];
+  /** The pods of initial nodes that the cluster has removed. They run without `--join`, so they can never become members again. */
+  readonly retired: readonly string[];
   readonly step: Step;
 }
 
 export interface PlanOptions {
   /** The ready pods that fail `/readyz?strict`, for example because their store is still rebuilding. */
   readonly objecting?: readonly string[];
+  readonly initialPods?: readonly string[];
+}
+
+export type FoundingStep =
+  | { readonly kind: 'founded' }
+  | { readonly kind: 'found' }
+  | { readonly kind: 'wait'; readonly pods: readonly string[] }
+  /** Only the operator knows whether the release ever had data. */
+  | { readonly kind: 'ask' };
+
+export interface FoundingOptions {
+  /** Whether a controller of this release has ever seen a cluster. */
+  readonly wasFounded: boolean;
+  /** Not enough on its own, because it is also true after a rollback to the first revision, and always with Argo CD. */
+  readonly isInstall: boolean;
+  readonly initialPods: readonly string[];
+}
+
+/** Decides whether to run `kindred cluster init`. */
+export function planFounding(
+  pods: readonly PodState[],
+  { wasFounded, isInstall, initialPods }: FoundingOptions,
+): FoundingStep {
+  if (wasFounded || pods.some(({ phase }) => phase === 'ready')) return { kind: 'founded' };
+  if (!isInstall) return { kind: 'ask' };
+  // Volumes outlive a release, so a pod that hasn't started may have the data of an earlier installation.
+  const late = initialPods.filter((id) => !pods.some(({ name, hasStarted }) => name === id && hasStarted));
+  return late.length === 0 ? { kind: 'found' } : { kind: 'wait', pods: late };
 }
 
 /** Plans one step, so that the controller never stops a member while another member is down or needs it. */
 export function plan(
   pods: readonly PodState[],
   views: readonly PeerView[],
-  { objecting = [] }: PlanOptions = {},
+  { objecting = [], initialPods = [] }: PlanOptions = {},
 ): Plan {
   const named = [
     ...pods.filter(({ phase }) => views.length === 0 || phase === 'ready').map(({ name }) => name),
@@ -52,12 +84,15 @@ export function plan(
   const removed = pods.filter(
     ({ name, phase, hasRemovedData }) => hasRemovedData && phase === 'stopped' && !members.has(name),
   );
-  // The budget counts such a pod as down, so it rejects every eviction, including those of a concurrent drain.
-  const isBudgetUsed = pods.some(({ name }) => !members.has(name));
+  const outsiders = pods.map(({ name }) => name).filter((name) => !members.has(name));
+  const retired = outsiders.filter((name) => initialPods.includes(name));
+  // The budget counts any other outsider as down, so it rejects every eviction, including those of a concurrent drain.
+  const isBudgetUsed = outsiders.length > retired.length;
   const step = nextStep(pods, members, views, objecting);
   return {
     members: [...members],
     removed: removed.map(({ name }) => name),
+    retired,
     step: step.kind === 'evict' && isBudgetUsed ? { kind: 'delete', pod: step.pod } : step,
   };
 }

@@ -127,6 +127,17 @@ kindred/added: 'true'
 {{- $pods | toJson }}
 {{- end }}
 
+{{/* The names of the pods that found the cluster. */}}
+{{- define "kindred.initialPods" -}}
+{{- $pods := list }}
+{{- range $set := include "kindred.sets" . | fromJsonArray }}
+{{- if not $set.joins }}
+{{- $pods = concat $pods $set.pods }}
+{{- end }}
+{{- end }}
+{{- $pods | toJson }}
+{{- end }}
+
 {{/* The host name that other nodes use to reach a pod. */}}
 {{- define "kindred.host" -}}
 {{- $root := first . }}
@@ -151,24 +162,15 @@ kindred/added: 'true'
 {{- end }}
 {{- /* Clients of the Service may connect to the pods directly. */}}
 {{- $_ := set $variables "KINDRED_LISTEN_DISCOVERY" (dig "listen" "discovery" "always" .Values.config) }}
-{{- if .Values.tls.secret }}
-{{- $_ := set $variables "KINDRED_TLS_CERTIFICATE" "/etc/kindred-tls/tls.crt" }}
-{{- $_ := set $variables "KINDRED_TLS_KEY" "/etc/kindred-tls/tls.key" }}
-{{- $_ := set $variables "KINDRED_TLS_CA" "/etc/kindred-tls/ca.crt" }}
-{{- $_ := set $variables "KINDRED_TLS_NODE_NAME" (include "kindred.host" (list . "{id}")) }}
+{{- $_ := merge $variables (include "kindred.tls" . | fromJson).variables }}
+{{- /* Release 0.8.0 doesn't need this setting, and rejects it. Its pods may read the new kindred.yaml during an upgrade. */}}
+{{- if and .Values.insecure (not (hasPrefix "0.8." .Values.image.tag)) }}
+{{- $_ := set $variables "KINDRED_INSECURE" "true" }}
 {{- end }}
 {{- range .Values.extraEnv }}
 {{- $_ := unset $variables .name }}
 {{- end }}
 {{- $variables | toJson }}
-{{- end }}
-
-{{/* Whether the client port and /metrics reject plaintext. The defaults match the server's. */}}
-{{- define "kindred.tlsRequired" -}}
-{{- $tls := .Values.config.tls | default dict }}
-{{- $clients := dig "clients" (ternary "off" "required" (empty (or .Values.tls.secret $tls.certificate))) $tls }}
-{{- $metrics := dig "metrics" $clients $tls }}
-{{- dict "clients" (eq (toString $clients) "required") "metrics" (eq (toString $metrics) "required") | toJson }}
 {{- end }}
 
 {{/*
@@ -256,5 +258,5 @@ requests:
   cpu: 10m
   memory: 128Mi
 limits:
-  memory: 256Mi
+  memory: 512Mi
 {{- end }}

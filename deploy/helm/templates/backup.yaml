@@ -4,11 +4,9 @@
 {{- if eq (empty $backup.keySecret) (not (has "--no-encryption" ($backup.extraArgs | default list))) }}
 {{- fail "backups need either backup.keySecret, or --no-encryption in backup.extraArgs" }}
 {{- end }}
-{{- $usesTls := and .Values.tls.secret (not (has (toString (dig "tls" "clients" "" .Values.config)) (list "off" "false"))) }}
-{{- $variables := dict "KINDRED_ENDPOINT" (printf "%s.%s.svc:7400" .Release.Name .Release.Namespace) }}
-{{- if $usesTls }}
-{{- $_ := set $variables "KINDRED_CA" "/etc/kindred-tls/ca.crt" }}
-{{- end }}
+{{- $caller := include "kindred.caller" (list . "backup") | fromJson }}
+{{- $variables := $caller.variables }}
+{{- $usesTls := hasKey $variables "KINDRED_CA" }}
 {{- if $backup.keySecret }}
 {{- $_ := set $variables "KINDRED_BACKUP_KEY_FILE" "/etc/kindred-backup/backup.key" }}
 {{- end }}
@@ -101,13 +99,8 @@ spec:
             defaultMode: 0440
         {{- end }}
         {{- if $usesTls }}
-        # Mount only the CA certificate, because the nodes' private key would give access to the peer port.
         - name: tls
-          secret:
-            secretName: {{ .Values.tls.secret }}
-            items:
-              - key: ca.crt
-                path: ca.crt
+          secret: {{ toJson $caller.volume }}
         {{- end }}
         {{- with $backup.extraVolumes }}
         {{- toYaml . | nindent 8 }}

@@ -13,10 +13,13 @@
   "checksum" (include "kindred.checksum" .)
   "sets" $sets
   "resettable" $resettable
+  "initialPods" (include "kindred.initialPods" . | fromJsonArray)
+  "isInstall" .Release.IsInstall
   "minReadySeconds" (.Values.minReadySeconds | default 10)
   "doneFile" "/run/kindred-controller/done"
 }}
-{{- if .Values.tls.secret }}
+{{- $caller := include "kindred.caller" (list . "controller") | fromJson }}
+{{- if $caller.volume }}
 {{- $_ := set $settings "tlsDirectory" "/etc/kindred-tls" }}
 {{- end }}
 {{- $pods := include "kindred.pods" . | fromJsonArray }}
@@ -27,7 +30,8 @@ metadata:
   labels: {{- include "kindred.labels" . | nindent 4 }}
 data: {{- (.Files.Glob "controller/*.ts").AsConfig | nindent 2 }}
 ---
-# The controller publishes the current members here, in the keys "members" and "count".
+# The controller publishes the current members here, in the keys "members" and "count". Once it has set "founded", it never
+# founds a cluster again.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -64,6 +68,10 @@ rules:
   - apiGroups: ['']
     resources: [configmaps]
     resourceNames: [{{ .Release.Name }}-members]
+    verbs: [get, patch]
+  - apiGroups: [policy]
+    resources: [poddisruptionbudgets]
+    resourceNames: [{{ .Release.Name }}]
     verbs: [get, patch]
   {{- with $resettable }}
   - apiGroups: ['']
@@ -115,7 +123,6 @@ spec:
       securityContext: {{- include "kindred.podSecurity" . | nindent 8 }}
       containers:
         - name: controller
-          # The controller needs only the Node runtime of the image, so it works with every version of Kindred.
           image: {{ include "kindred.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [node, /opt/kindred-controller/main.ts]
@@ -124,6 +131,10 @@ spec:
               value: {{ toJson $settings | quote }}
             - name: SERVICE_ACCOUNT_DIRECTORY
               value: /var/run/secrets/kubernetes.io/serviceaccount
+            {{- range $variable, $value := $caller.variables }}
+            - name: {{ $variable }}
+              value: {{ $value | quote }}
+            {{- end }}
           readinessProbe:
             exec:
               command: [test, -f, {{ $settings.doneFile }}]
@@ -135,7 +146,7 @@ spec:
               mountPath: /opt/kindred-controller
             - name: state
               mountPath: /run/kindred-controller
-            {{- if .Values.tls.secret }}
+            {{- if $caller.volume }}
             - name: tls
               mountPath: /etc/kindred-tls
               readOnly: true
@@ -146,9 +157,7 @@ spec:
             name: {{ $name }}
         - name: state
           emptyDir: {}
-        {{- with .Values.tls.secret }}
+        {{- with $caller.volume }}
         - name: tls
-          secret:
-            secretName: {{ . }}
-            defaultMode: 0440
+          secret: {{ toJson . }}
         {{- end }}

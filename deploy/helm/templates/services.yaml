@@ -1,3 +1,4 @@
+{{- $needsTls := eq (include "kindred.tls" . | fromJson).clients "required" -}}
 # The client service. Any ready node can serve any request.
 apiVersion: v1
 kind: Service
@@ -10,12 +11,12 @@ spec:
     - name: grpc
       port: 7400
       targetPort: grpc
-      appProtocol: {{ ternary "https" "kubernetes.io/h2c" (include "kindred.tlsRequired" . | fromJson).clients }}
+      appProtocol: {{ ternary "https" "kubernetes.io/h2c" $needsTls }}
     {{- if dig "http" "api" false .Values.config }}
     - name: http
       port: 7600
       targetPort: http
-      appProtocol: {{ ternary "https" "http" (include "kindred.tlsRequired" . | fromJson).clients }}
+      appProtocol: {{ ternary "https" "http" $needsTls }}
     {{- end }}
 ---
 # Gives each pod a DNS name even before it is ready, because nodes must find each other to become ready.

@@ -1,12 +1,8 @@
 {{- $sets := include "kindred.sets" . | fromJsonArray }}
-{{- $initialPods := list }}
-{{- range $set := $sets }}
-{{- if not $set.joins }}
-{{- $initialPods = concat $initialPods $set.pods }}
-{{- end }}
-{{- end }}
+{{- $initialPods := include "kindred.initialPods" . | fromJsonArray }}
+{{- $tls := include "kindred.tls" . | fromJson }}
 {{- $annotations := dict "kindred/config" (include "kindred.config" . | sha256sum) "prometheus.io/scrape" "true" "prometheus.io/port" "7600" }}
-{{- if (include "kindred.tlsRequired" . | fromJson).metrics }}
+{{- if eq $tls.metrics "required" }}
 {{- $_ := set $annotations "prometheus.io/scheme" "https" }}
 {{- end }}
 {{- range $set := $sets }}
@@ -121,7 +117,7 @@ spec:
               mountPath: /var/lib/kindred
             - name: config
               mountPath: /etc/kindred
-            {{- if $.Values.tls.secret }}
+            {{- if $tls.secret }}
             - name: tls
               mountPath: /etc/kindred-tls
               readOnly: true
@@ -133,7 +129,7 @@ spec:
         - name: config
           configMap:
             name: {{ $.Release.Name }}
-        {{- with $.Values.tls.secret }}
+        {{- with $tls.secret }}
         - name: tls
           secret:
             secretName: {{ . }}

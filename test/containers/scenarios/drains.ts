@@ -17,9 +17,10 @@ export async function run(shop: Namespace): Promise<void> {
     shop.sh(`kubectl get pods ${three.join(' ')} -o jsonpath='{.items[*].spec.containers[0].image}'`);
   await step('the previous chart and image install with TLS, and follow the checklist', async () => {
     const chart = await shop.chartOf(releaseCommits[previousRelease]);
+    await shop.createCertificates();
     await shop.install(
       chart,
-      `${await shop.createCertificate()} ${slowCopy} --set minReadySeconds=1 --wait --timeout=10m`,
+      `--set tls.secret=shop-tls,config.tls.client_certificates=required ${slowCopy} --set minReadySeconds=1 --wait --timeout=10m`,
     );
     await shop.followChecklist(chart);
     await shop.awaitMembers(...three);
@@ -30,7 +31,8 @@ export async function run(shop: Namespace): Promise<void> {
   await using load = new Load(shop, 'shop');
   await load.step('a rolling upgrade replaces one pod at a time', async () => {
     const [upgrade, ...wait] = procedure('Upgrade or change settings');
-    const commands = [`${upgrade} --set image.tag=${manifest.version}`, ...wait];
+    await assert.rejects(shop.sh(`${upgrade}`), /Set tls.clientSecret/);
+    const commands = [`${upgrade} --set image.tag=${manifest.version},tls.clientSecret=shop-admin`, ...wait];
     assert.deepEqual(await shop.replacedBy(() => shop.follow(commands)), three);
     assert.equal(await images(), three.map(() => `kindred:${manifest.version}`).join(' '));
   });

@@ -1,8 +1,6 @@
-/** A cluster from the previous release's chart upgrades, grows, shrinks and grows again. It is the only one without TLS. */
+/** A cluster grows, shrinks and grows again. */
 
 import assert from 'node:assert/strict';
-import manifest from '../../../package.json' with { type: 'json' };
-import { previousRelease, releaseCommits } from '../../../tools/releases.ts';
 import { step } from '../../hosts/suite.ts';
 import { Load } from '../load.ts';
 import { eventually, isReady, type Namespace, procedure } from '../namespace.ts';
@@ -11,22 +9,15 @@ const four = ['shop-0', 'shop-1', 'shop-2', 'shop-added-0'];
 const upgrade = 'helm upgrade shop deploy/helm --reuse-values';
 
 export async function run(shop: Namespace): Promise<void> {
-  await step('the previous chart installs the current image, and adds a node', async () => {
-    const chart = await shop.chartOf(releaseCommits[previousRelease]);
-    await shop.install(chart, `--set addedNodes=1,image.tag=${manifest.version}`);
-    await shop.awaitMembers(...four.slice(0, 3));
+  await step('the chart installs, and adds a node', async () => {
+    await shop.install('deploy/helm', '--set addedNodes=1,minReadySeconds=1 --wait --timeout=10m');
+    await shop.downloadCertificate('shop');
     await shop.follow(['kindred cluster plan --add shop-added-0', 'kindred cluster apply PLAN --watch']);
     await shop.awaitMembers(...four);
     await shop.sh('kindred put cart apples');
   });
 
   await using load = new Load(shop, 'shop');
-  await load.step('the current chart takes over', async () => {
-    await assert.rejects(shop.sh(`${upgrade} --set addedNodes=0`), /plan --remove shop-added-0/);
-    const command = `${upgrade} --set minReadySeconds=1,config.initial_cluster_state=existing --wait --timeout=10m`;
-    assert.deepEqual(await shop.replacedBy(() => shop.sh(command)), four);
-  });
-
   const [scaleUp = '', ...add] = procedure('Add nodes');
   await load.step('a pod that waits to be added uses up the budget', async () => {
     await eventually(() => shop.evict('shop-1', { isDryRun: true }));
@@ -52,6 +43,14 @@ export async function run(shop: Namespace): Promise<void> {
     await shop.sh(`kubectl wait configmap/shop-members --for=jsonpath='{.data.count}'=5 --timeout=2m`);
     await assert.rejects(shop.sh(`${upgrade} --set addedNodes=1`), /plan --remove shop-added-1/);
     await assert.rejects(shop.sh(`${upgrade} --set nodes=4`), /increase addedNodes instead/);
+  });
+
+  await load.step('a rollback that would delete the new member is rejected', async () => {
+    const replaced = await shop.replacedBy(async () => {
+      await assert.rejects(shop.sh('helm rollback shop 1'), /plan --remove shop-added-1/);
+      await shop.follow(procedure('Roll back'));
+    });
+    assert.deepEqual(replaced, []);
   });
 
   const remove = procedure('Remove nodes');

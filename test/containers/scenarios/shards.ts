@@ -17,31 +17,30 @@ export async function run(shop: Namespace): Promise<void> {
   const tryShards = (release: string, shards: number): Promise<string> =>
     upgrade(release, `--set shards=${shards} --dry-run=server`);
 
-  await step(
-    'the chart installs with TLS, follows the checklist, and rejects a new number of shards',
-    async () => {
-      await shop.install(
-        'deploy/helm',
-        `${await shop.createCertificate()} --set minReadySeconds=1 ${untilReady}`,
-      );
-      // The second release copies these values, and must still found a cluster.
-      await shop.followChecklist('deploy/helm');
-      await coldKeys.write('shop');
-      await assert.rejects(tryShards('shop', 2), /Keep shards=1\..*Change the number of shards/);
-    },
-  );
+  await step('the chart installs, and rejects a new number of shards', async () => {
+    // The second release copies these values, and must still found a cluster.
+    await shop.install(
+      'deploy/helm',
+      `--set minReadySeconds=1,config.initial_cluster_state=existing ${untilReady}`,
+    );
+    await shop.downloadCertificate('shop');
+    await coldKeys.write('shop');
+    await assert.rejects(tryShards('shop', 2), /Keep shards=1\..*Change the number of shards/);
+  });
 
   await step('a second release with shards takes over the data', async () => {
-    await shop.follow(
-      procedure('Change the number of shards').map((command) =>
-        command
-          .replace('/tmp', shop.directory)
-          .replace('shards=8', 'shards=2')
-          .replace('requests.cpu=8', 'requests.cpu=10m')
-          .replace('requests.memory=6Gi', 'requests.memory=100Mi')
-          .replace(/(shop2?):7400/, (_, release) => shop.service(release)),
-      ),
+    const commands = procedure('Change the number of shards').map((command) =>
+      command
+        .replace('/tmp', shop.directory)
+        .replace('shards=8', 'shards=2')
+        .replace('requests.cpu=8', 'requests.cpu=10m')
+        .replace('requests.memory=6Gi', 'requests.memory=100Mi')
+        .replace(/(shop2?):7400/, (_, release) => shop.service(release))
+        .replaceAll(/ (?=shop2?\/)/g, ` ${shop.directory}/`),
     );
+    await shop.follow(commands.slice(0, 2));
+    await shop.downloadCertificate('shop2');
+    await shop.follow(commands.slice(2));
     await shop.sh('helm uninstall shop');
     shop.environment['KINDRED_ENDPOINT'] = shop.service('shop2');
     await coldKeys.check('shop2');
@@ -55,8 +54,8 @@ export async function run(shop: Namespace): Promise<void> {
 
   await shop.awaitMembers(...three);
   await using load = new Load(shop, 'shop2');
-  await load.step('it follows the checklist, and gets a pod that waits to be added', async () => {
-    const values = 'config.initial_cluster_state=existing,config.background.keys_per_second=40,addedNodes=1';
+  await load.step('it gets a pod that waits to be added', async () => {
+    const values = 'config.background.keys_per_second=40,addedNodes=1';
     assert.deepEqual(await shop.replacedBy(() => upgrade('shop2', `--set ${values} ${untilReady}`)), three);
   });
 

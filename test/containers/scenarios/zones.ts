@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { step } from '../../hosts/suite.ts';
 import { Load } from '../load.ts';
-import { type Namespace, procedure } from '../namespace.ts';
+import { eventually, isReady, type Namespace, procedure } from '../namespace.ts';
 
 const last = 'shop-phx-ad-3-0';
 const three = ['shop-phx-ad-1-0', 'shop-phx-ad-2-0', last];
@@ -12,9 +12,19 @@ const upgrade = 'helm upgrade shop deploy/helm --reuse-values';
 export async function run(shop: Namespace): Promise<void> {
   const replacedBy = (commands: readonly string[]): Promise<readonly string[]> =>
     shop.replacedBy(() => shop.follow(commands));
-  await step('the chart installs with zones and TLS', async () => {
-    const flags = `--set 'zones={PHX-AD-1,PHX-AD-2,PHX-AD-3}' --set minReadySeconds=1 --wait --timeout=10m`;
-    await shop.install('deploy/helm', `${await shop.createCertificate()} ${flags}`);
+  await step('the chart installs with zones, and the commands in its notes store a value', async () => {
+    const flags = `--set 'zones={PHX-AD-1,PHX-AD-2,PHX-AD-3}' --set minReadySeconds=1`;
+    const notes = await shop.install('deploy/helm', flags);
+    const commands = notes.match(/^ {2}kubectl .*/gm) ?? [];
+    // The service gets its endpoints a moment after the pods are ready.
+    for (const command of commands) await eventually(() => shop.sh(command));
+    await assert.rejects(shop.sh('kindred get greeting'), /TLS/);
+    await shop.downloadCertificate('shop');
+    await assert.rejects(
+      shop.sh('unset KINDRED_CERT KINDRED_KEY; kindred get greeting'),
+      /client certificate/,
+    );
+    assert.match(await shop.sh('kindred get greeting'), /hello/);
     await shop.awaitMembers(...three);
     // The controller publishes the members only if it can read the metrics.
     assert.equal(
@@ -25,11 +35,7 @@ export async function run(shop: Namespace): Promise<void> {
 
   await using load = new Load(shop, 'shop');
   await load.step('a change of settings replaces one pod at a time', async () => {
-    const [change, ...wait] = procedure('Upgrade or change settings');
-    assert.deepEqual(
-      await replacedBy([`${change} --set config.initial_cluster_state=existing`, ...wait]),
-      three,
-    );
+    assert.deepEqual(await replacedBy(procedure('Upgrade or change settings')), three);
   });
 
   await load.step('a bad upgrade stops at the first pod, and is rolled back', async () => {
@@ -75,4 +81,25 @@ export async function run(shop: Namespace): Promise<void> {
     assert.deepEqual(await replacedBy(procedure('Restart all nodes')), three);
   });
   await load.finish();
+
+  await step('pods that all return empty wait, even under the controller of the installation', async () => {
+    // A rollback would fail because of the larger volumes. This is what Argo CD renders at every sync.
+    const settings = JSON.parse(
+      await shop.sh("kubectl get deployment shop-controller -o jsonpath='{..env[0].value}'"),
+    );
+    await shop.sh(`kubectl set env deployment/shop-controller SETTINGS='${JSON.stringify({ ...settings, isInstall: true })}'
+      kubectl rollout status deployment/shop-controller
+      kubectl delete pvc --all --wait=false`);
+    await shop.deletePods(three.join(' '));
+    const log = (): Promise<string> => shop.sh('kubectl logs deployment/shop-controller');
+    await eventually(async () => {
+      for (const name of three) assert.match(await shop.sh(`kubectl logs ${name}`), /cluster init/);
+      assert.match(await log(), /waiting for .* to be ready/);
+    });
+    assert.doesNotMatch(await log(), /founding the cluster/);
+    assert.ok(!three.some((name) => isReady(shop.pod(name))));
+    const [init = ''] = procedure('Founding', 'reference');
+    await shop.sh(init.replace('shop-0', last).replace('stores', shop.name));
+    await shop.awaitMembers(...three);
+  });
 }
