@@ -170,7 +170,7 @@ await step('deploying.md: schedule backups', async () => {
   await vault.run(deploying.block('KINDRED_CERT='));
   const start = deploying.inline('--now kindred-backup');
   await assert.rejects(vault.run(`echo EVERY=often >>/etc/kindred-backup.env; ${start}`), /--every/);
-  await vault.run(`sed -i /EVERY/d /etc/kindred-backup.env; ${start}`);
+  await vault.run(`sed -i 's/^EVERY.*/METRICS_PORT=0.0.0.0:7900/' /etc/kindred-backup.env; ${start}`);
   await eventually(async () => {
     const metrics = await vault.metrics(7900);
     assert.ok(metrics.sum('kindred_backup_last_success_timestamp_seconds') > 0, 'there is no backup');

@@ -158,7 +158,7 @@ await step("the scheduler's unit fails with an invalid setting, and makes a back
   await guest.run(deploying.block('cp deploy/systemd/kindred-backup'));
   const command = deploying.inline('--now kindred-backup');
   await assert.rejects(start(`echo EVERY=often >>/etc/kindred-backup.env; ${command}`), /--every/);
-  await start(`sed -i /EVERY/d /etc/kindred-backup.env; ${command}`);
+  await start(`sed -i 's/^EVERY.*/METRICS_PORT=0.0.0.0:7900/' /etc/kindred-backup.env; ${command}`);
   await assertBothUnitsWork();
 });
 

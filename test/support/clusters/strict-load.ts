@@ -45,10 +45,10 @@ export class StrictLoad {
     return [...this.#written.values()].flat().length;
   }
 
-  /** Gives the application new endpoints or a new token. */
-  async redeploy(endpoints: readonly string[], token?: string): Promise<void> {
+  /** Gives the application new endpoints or new credentials. */
+  async redeploy(endpoints: readonly string[], token?: string, tls?: ClientOptions['tls']): Promise<void> {
     using _previous = this.#client;
-    this.#client = clientOf(endpoints, { token });
+    this.#client = clientOf(endpoints, { token, tls });
     await this.progress();
   }
 
