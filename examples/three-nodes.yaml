@@ -11,6 +11,13 @@ members:
   - { id: n2, host: 10.0.0.2, client_port: 7400, peer_port: 7500, http_port: 7600, zone: rack-b }
   - { id: n3, host: 10.0.0.3, client_port: 7400, peer_port: 7500, http_port: 7600, zone: rack-c }
 
+# Create these files with: kindred certs init --config three-nodes.yaml
+tls:
+  certificate: /etc/kindred/{id}.crt
+  key: /etc/kindred/{id}.key
+  ca: /etc/kindred/ca.crt
+  client_certificates: required
+
 buckets:
   # The "default" bucket always exists. Settings that a bucket doesn't specify use the built-in defaults.
   - name: sessions

@@ -45,6 +45,8 @@ export interface AccessControlDependencies {
 export interface AccessControlOptions {
   /** Grants all permissions to callers on the loopback interface. */
   readonly trustLoopback: boolean;
+  /** Rejects callers without a certificate or a valid token even if the policy is not enforced. */
+  readonly requiresCredentials?: boolean;
 }
 
 /** Tells whether the cluster may have a newer policy than this node. See `MapFreshness`. */
@@ -256,8 +258,16 @@ class PresentedCaller implements CallerRights {
 
   /** Returns undefined if the caller is unrestricted. */
   #enforcedTable(): AccessTable | undefined {
+    if (this.#isTrusted) return undefined;
     const { table } = this.#control;
-    return table === undefined || table.mode === 'open' || this.#isTrusted ? undefined : table;
+    if (table?.mode !== 'enforce' && this.#lacksCredentials(table)) return closedTable;
+    return table?.mode === 'open' ? undefined : table;
+  }
+
+  #lacksCredentials(table: AccessTable | undefined): boolean {
+    const { certificate, authorization } = this.#shown;
+    if (this.#control.options.requiresCredentials !== true || certificate !== undefined) return false;
+    return table === undefined || authorization === undefined || this.#identify(table).kind !== 'known';
   }
 
   #identify(table: AccessTable): IdentifiedCaller {
@@ -276,6 +286,7 @@ class PresentedCaller implements CallerRights {
   }
 
   #identifyBy(table: AccessTable): IdentifiedCaller {
+    if (table === closedTable && this.#shown.authorization === undefined) return stranger;
     const { clock, jwt } = this.#control.dependencies;
     const verified = (token: string): VerifiedToken | undefined => {
       // A stream can't wait for its token to be verified, so verify it in the background. The stream stays open unless verification
@@ -327,6 +338,16 @@ const none: readonly never[] = [];
 function isOnData(verb: Verb | 'any'): boolean {
   return verb === 'read' || verb === 'write' || verb === 'delete';
 }
+
+/** Knows no caller. It replaces a policy that is not enforced, if the caller lacks the credentials that the node requires. */
+const closedTable = new AccessTable({ mode: 'enforce', roles: [], identities: [], tokens: [] }, '');
+const stranger: IdentifiedCaller = {
+  kind: 'unknown',
+  problem:
+    'authentication is required, because this node serves other hosts: present a client certificate or a token. ' +
+    'The node asks for a certificate only if its tls.client_certificates is required or optional',
+  untilMicros: Number.POSITIVE_INFINITY,
+};
 
 function isLoopbackAddress(address: string | undefined): boolean {
   return address !== undefined && (address === '::1' || /^(::ffff:)?127\./.test(address));

@@ -1,5 +1,6 @@
 /** Builds authentication, authorization and the audit log. */
 
+import { requiresCredentials } from '../config/open-ports.ts';
 import type { NodeContext } from '../context/node-context.ts';
 import type { Clock } from '../env/env.ts';
 import { AccessControl } from './access-control.ts';
@@ -29,7 +30,8 @@ export async function buildAccess(
     await jwt.keys.start();
   }
   const observer = new AccessObserver({ ...node, audit });
-  const control = new AccessControl({ clock: env.clock, layout, observer, jwt }, config.access);
+  const options = { ...config.access, requiresCredentials: requiresCredentials(config) };
+  const control = new AccessControl({ clock: env.clock, layout, observer, jwt }, options);
   return { control, audit, jwt };
 }
 

@@ -3,7 +3,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   dev: ['kindred dev', 'kindred dev --nodes 5 --ephemeral'],
   server: [
     'kindred server --config kindred.yaml --node n1',
-    'kindred server --member n4@10.0.0.4 --join 10.0.0.1:7500',
+    'kindred server --config kindred.yaml --member n4@10.0.0.4 --join 10.0.0.1:7500',
     'kindred server --config kindred.yaml --node n1 --salvage-into /mnt/new/kindred',
   ],
   put: [

@@ -1,7 +1,6 @@
 import { expect, test } from 'vitest';
 import { type Config, canonicalConfiguration } from './config.ts';
 import { parseConfig } from './parse-config.ts';
-import { plainPorts } from './tls-config.ts';
 
 function parse(text: string): Config {
   return parseConfig({ file: { name: 'k.yaml', text: `members: [{ id: n1, host: 10.0.0.1 }]\n${text}\n` } })
@@ -22,11 +21,4 @@ test('nodes need not agree on the HTTP settings', () => {
   expect(canonicalConfiguration(parse('http: { api: true, allowed_hosts: [db] }'))).toBe(
     canonicalConfiguration(parse('')),
   );
-});
-
-test('the API makes the HTTP port as exposed as the client port', () => {
-  expect(plainPorts(parse('http: { api: true }'))).toEqual(['client', 'http', 'peer']);
-  expect(plainPorts(parse('http: { api: true }\ntls: { certificate: a, key: b, metrics: "off" }'))).toEqual([
-    'peer',
-  ]);
 });

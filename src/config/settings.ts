@@ -324,7 +324,7 @@ export const settings = z.strictObject({
     client_certificates: requirement().default('off'),
     /**
      * Whether `/metrics` uses TLS: `off`, `optional` or `required`. The endpoint uses the same certificates as the client port.
-     * `/healthz` and `/readyz` remain open to all callers.
+     * `/healthz` and `/readyz` remain open to all callers. A node that other hosts can reach needs `required`, or `insecure`.
      * @default the value of `tls.clients`
      */
     metrics: requirement().optional(),

@@ -2,7 +2,6 @@ import { expect, test } from 'vitest';
 import type { Config } from './config.ts';
 import { ConfigError } from './config-error.ts';
 import { parseConfig } from './parse-config.ts';
-import { plainPorts } from './tls-config.ts';
 
 function parse(text: string): Config {
   return parseConfig({ file: { name: 'k.yaml', text: `${text}\n` } }).config;
@@ -38,14 +37,4 @@ test.each([
 ])('rejects contradictory settings: %s', (text, message) => {
   expect(() => parse(text)).toThrow(ConfigError);
   expect(() => parse(text)).toThrow(message);
-});
-
-test('lists the ports that accept remote plaintext', () => {
-  const on = (host: string, tls = ''): readonly string[] =>
-    plainPorts(parse(`members: [{ id: n1, host: "${host}" }]\ntls: { ${tls} }`));
-  for (const host of ['127.0.0.1', '127.1.2.3', '::1', 'localhost']) expect(on(host)).toEqual([]);
-  for (const host of ['0.0.0.0', '::', '10.0.0.1', 'n1.example.com'])
-    expect(on(host)).toEqual(['client', 'peer']);
-  expect(on('10.0.0.1', pair)).toEqual(['peer']);
-  expect(on('10.0.0.1', `${pair}, clients: optional`)).toEqual(['client', 'peer']);
 });

@@ -1,7 +1,6 @@
-/** Validates combinations of TLS settings, and determines which ports are left unencrypted. */
+/** Validates combinations of TLS settings. */
 
-import type { Config, TlsConfig } from './config.ts';
-import { isLoopback } from './host.ts';
+import type { TlsConfig } from './config.ts';
 import type { Problem } from './problem.ts';
 import type { RawConfig } from './settings.ts';
 
@@ -37,16 +36,4 @@ export function checkTls(tls: TlsConfig, problems: Problem[]): void {
     const message = 'is required, but tls.clients is off, so clients cannot present a certificate';
     add('client_certificates', 'clients', message);
   }
-}
-
-/** Returns the ports that accept unencrypted connections from other machines. */
-export function plainPorts({
-  listen,
-  tls,
-  http,
-}: Pick<Config, 'listen' | 'tls' | 'http'>): readonly string[] {
-  if (isLoopback(listen.host)) return [];
-  // The HTTP API follows `tls.clients`, regardless of `tls.metrics`.
-  const clientPorts = http.api ? ['client', 'http'] : ['client'];
-  return [...(tls.clients === 'required' ? [] : clientPorts), ...(tls.peers === 'required' ? [] : ['peer'])];
 }

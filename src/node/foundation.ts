@@ -47,16 +47,19 @@ export async function createFoundation(config: Config, overrides: NodeOverrides)
   const diskStores = hasRealDisk ? await countDiskStores(config) : 1;
   const clusterTime = new ClusterTime(env.clock, config.clock.aheadMsMax * 1_000);
   const base = { self: config.node, config, env, clusterTime, log, metrics, layout };
+  const security = securePorts(config, {
+    ...base,
+    nodeAt: (address) => address.node,
+    machineOf: (node) => (layout.isMember(node) ? machineOf(layout.member(node)) : undefined),
+    hasPeers: () => layout.members.length > 1,
+    access: () => access.control,
+  });
+  const access: Access = await buildAccess(base);
   return {
     ...base,
     tracer: overrides.tracer,
-    security: securePorts(config, {
-      ...base,
-      nodeAt: (address) => address.node,
-      machineOf: (node) => (layout.isMember(node) ? machineOf(layout.member(node)) : undefined),
-      hasPeers: () => layout.members.length > 1,
-    }),
-    access: await buildAccess(base),
+    security,
+    access,
     slots: portSlots(base, overrides.descriptorsMax),
     keyHash64: rememberingLast(hash64),
     tokens: new ContextTokens(new TextEncoder().encode(config.cluster.id), digest64, crc32),

@@ -5,7 +5,6 @@ import type { NodeAddresses, NodeView } from '../admin/topology-service.ts';
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { Config } from '../config/config.ts';
 import { softwareVersion } from '../config/software-version.ts';
-import { plainPorts } from '../config/tls-config.ts';
 import { machineEntryOf } from '../core/cluster-map/shards.ts';
 import type { NodeId } from '../core/identity.ts';
 import { warningGauges } from '../core/warning.ts';
@@ -124,8 +123,6 @@ export function snapshotOf(
       // 0 means that anti-entropy is disabled.
       comparison_interval_ms: parts.config.antiEntropy.enabled ? parts.config.antiEntropy.intervalMs : 0,
       ...(comparedMs !== undefined && { comparison_oldest_ms: comparedMs }),
-      // The number of ports that accept plaintext from other machines.
-      plain_ports: plainPorts(parts.config).length,
       ...(chainDaysLeft !== undefined && { certificate_days_left: Math.min(...chainDaysLeft) }),
       tree_partitions_unbuilt: trees.progress.unbuilt,
       event_loop_delay_ms: parts.background.eventLoopDelayMs,

@@ -5,22 +5,15 @@ import { AuditLog } from '../access/audit-log.ts';
 import { parseConfig } from '../config/parse-config.ts';
 import { systemEnv } from '../env/system-env.ts';
 import type { ClientServer } from '../grpc-server/server.ts';
-import { createLogger } from '../observe/log.ts';
 import { openMemoryEngine } from '../storage/engines/memory.ts';
 import { Node } from './node.ts';
 import type { NodeOverrides } from './node-overrides.ts';
 
-/** Starts and stops a node that is configured to listen on this address. It opens no sockets. */
-async function run(host: string, overrides: NodeOverrides = {}): Promise<{ node: Node; log: string }> {
-  const text = JSON.stringify({ members: [{ id: 'n1', host }], storage: { engine: 'memory' } });
+/** Starts and stops a node. It opens no sockets. */
+async function run(overrides: NodeOverrides): Promise<Node> {
+  const text = JSON.stringify({ storage: { engine: 'memory' } });
   const { config } = parseConfig({ file: { name: 'test', text } });
   const env = systemEnv();
-  let log = '';
-  const target = {
-    write: (line: string) => {
-      log += line;
-    },
-  };
   const server: ClientServer = {
     port: 7400,
     requestsInFlight: 0,
@@ -31,25 +24,15 @@ async function run(host: string, overrides: NodeOverrides = {}): Promise<{ node:
   };
   const node = await Node.start(config, {
     env,
-    log: createLogger({ level: 'warn', format: 'json' }, { node: 'n1', target }),
     network: new MemoryNetwork({ env }),
     openEngine: async () => openMemoryEngine(),
     openClientPort: async () => server,
     openHttpPort: async () => ({ port: 7600, close: async () => {} }),
-    // The node would otherwise warn on a machine that is short of memory.
-    freeMemoryShare: () => 1,
     ...overrides,
   });
   await node.stop({ deadlineMs: 0 });
-  return { node, log };
+  return node;
 }
-
-test('a node warns when it accepts plaintext from other machines', async () => {
-  expect((await run('192.0.2.1')).log).toMatch(
-    /"ports":\["client","peer"\].*anyone who can reach these ports can read and change/,
-  );
-  expect((await run('127.0.0.1')).log).toBe('');
-});
 
 test('a node that cannot open its store closes the audit log', async () => {
   const stop = vi.spyOn(AuditLog.prototype, 'stop');
@@ -64,6 +47,6 @@ test('a node that cannot open its store closes the audit log', async () => {
 });
 
 test('a node that starts while memory is low limits its caches', async () => {
-  const { node } = await run('127.0.0.1', { freeMemoryShare: () => 0.1 });
+  const node = await run({ freeMemoryShare: () => 0.1 });
   expect(node.parts.recordCache.sizes).toEqual({ recordBytes: 64 * 2 ** 20, digestBytes: 0 });
 });

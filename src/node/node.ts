@@ -6,7 +6,7 @@
 import type { NodeSnapshot } from '../admin/diagnostic-service.ts';
 import { MemberRequests } from '../admin/member-requests.ts';
 import type { Config } from '../config/config.ts';
-import { plainPorts } from '../config/tls-config.ts';
+import { requireAuthentication } from '../config/open-ports.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import { hasTransferredAllData } from '../core/cluster-map/cluster-map.ts';
 import { hostPort } from '../core/host-port.ts';
@@ -152,6 +152,7 @@ export class Node {
       } finally {
         await closeWaitingPort();
       }
+      requireAuthentication(config, layout.map.access?.mode);
       await node.#open(overrides.openClientPort ?? startServer);
     } catch (error) {
       await node.stop({ deadlineMs: 0 });
@@ -280,14 +281,6 @@ export class Node {
       `node ${this.config.node} serves clients on ${hostPort({ host, port: this.addresses.client })}`,
     );
     if (this.config.http.console) log.info({}, `the web console is on the HTTP port, ${this.addresses.http}`);
-    const plain = plainPorts(this.config);
-    if (plain.length > 0) {
-      log.warn(
-        { ports: plain },
-        'this node accepts plaintext connections from other machines: anyone who can reach these ports can read and change all data. ' +
-          'Enable TLS, or restrict access to the ports (docs/operating/security.md)',
-      );
-    }
   }
 
   async #close(deadlineMs: number): Promise<void> {

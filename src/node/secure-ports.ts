@@ -1,12 +1,16 @@
 /** A node's certificates, and the TLS requirements of each of its ports. */
 
+import type { IncomingMessage } from 'node:http';
 import type { Config } from '../config/config.ts';
+import { requiresCredentials } from '../config/open-ports.ts';
 import type { NodeContext } from '../context/node-context.ts';
 import { peerChannels } from '../env/network.ts';
+import type { CallerAccess } from '../grpc-server/caller-access.ts';
 import { type HttpGate, httpConnectionsMax } from '../observe/http.ts';
 import type { PeerSockets } from '../peer-link/peer-sockets.ts';
 import { type SecureSocketsDependencies, secureSockets } from '../peer-link/secure-sockets.ts';
 import { Certificates } from '../tls/certificates.ts';
+import { callerAt } from '../tls/connection-caller.ts';
 import type { Caller } from '../tls/core/caller.ts';
 import { type NodeNameOptions, nodeNameProblem } from '../tls/core/node-name.ts';
 import { Gate, type GateOptions } from '../tls/gate.ts';
@@ -24,6 +28,8 @@ export interface SecurePortsDependencies
     Pick<NodeContext, 'env' | 'log' | 'metrics'> {
   /** Whether the cluster currently has other members. By default, it's true if the configuration has other members or seeds. */
   readonly hasPeers?: () => boolean;
+  /** Checks the tokens of requests for metrics. Without it, no token is accepted. */
+  readonly access?: () => CallerAccess;
 }
 
 /** Returns `undefined` if the node has no certificate. Throws ConfigError if the certificate files are unusable. */
@@ -36,7 +42,9 @@ export function securePorts(
     node,
     join,
     http,
-  }: Pick<Config, 'tls' | 'http' | 'limits' | 'members' | 'node' | 'join'> & {
+    listen,
+    insecure,
+  }: Pick<Config, 'tls' | 'http' | 'limits' | 'members' | 'node' | 'join' | 'listen' | 'insecure'> & {
     readonly cluster: { readonly id: string | undefined };
   },
   {
@@ -45,6 +53,7 @@ export function securePorts(
     metrics,
     nodeAt,
     machineOf,
+    access,
     hasPeers = () => members.length > 1 || join.length > 0,
   }: SecurePortsDependencies,
 ): SecurePorts | undefined {
@@ -80,13 +89,17 @@ export function securePorts(
       { ...bounds, ...options, advice: advice[port] },
     );
   const { clients, peers, clientCertificates } = tls;
+  const webGate = httpGate(tls, http, (options) => gate('http', options), bounds.handshakesMax);
   return {
     certificates,
     clients:
       clients === 'off'
         ? undefined
         : gate('client', { tls: clients, certificates: clientCertificates, protocol: 'h2' }),
-    http: httpGate(tls, http, (options) => gate('http', options), bounds.handshakesMax),
+    http:
+      webGate && requiresCredentials({ tls, listen, insecure })
+        ? { ...webGate, metricsProblem: (request) => metricsProblem(request, access?.()) }
+        : webGate,
     peers:
       peers === 'off'
         ? undefined
@@ -102,6 +115,8 @@ export function securePorts(
                 // checks which node the caller is.
                 problemOf: (caller) => nodeNameProblem(caller, undefined, names),
                 protocol: 'h2',
+                // A link outlives the renewal of its certificate, and the certificates of a cluster often expire at the same moment.
+                keepsConnections: true,
                 // Leave room for all the other nodes to open all their channels at once.
                 handshakesMax: bounds.handshakesMax + peerChannels.length * members.length,
               }),
@@ -142,6 +157,24 @@ function httpGate(
         ? gate.plainTextRejection(socket)
         : undefined,
   };
+}
+
+/** Metrics name buckets, identities and members, so a caller without a certificate needs the same permission as for `kindred status`. */
+async function metricsProblem(
+  request: IncomingMessage,
+  access: CallerAccess | undefined,
+): Promise<string | undefined> {
+  if (callerAt(request) !== undefined) return undefined;
+  const { authorization } = request.headers;
+  await access?.verify(authorization);
+  const rights = access?.rightsOf({
+    authorization,
+    certificate: undefined,
+    address: request.socket.remoteAddress,
+  });
+  if (rights !== undefined && rights.rejection('inspect', { kind: 'cluster' }) === undefined)
+    return undefined;
+  return '/metrics requires a client certificate, or the header "authorization: Bearer TOKEN" with a token that has the permission inspect:*';
 }
 
 /** The troubleshooting advice that is included in each port's error messages. */

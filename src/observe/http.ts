@@ -68,6 +68,8 @@ export interface HttpGate {
   ): void;
   /** Returns a rejection if the connection was admitted in plaintext, but the endpoint requires TLS. */
   plainTextRejection?(socket: Socket, endpoint: 'metrics' | 'api'): Stranger | undefined;
+  /** Returns the reason to withhold the metrics from a request on an admitted connection, if any. */
+  metricsProblem?(request: IncomingMessage): Promise<string | undefined>;
 }
 
 /** A connection that may use only the health endpoints. */
@@ -126,7 +128,7 @@ export async function startHttp(dependencies: HttpDependencies, options: ListenA
       }
       const monitoring =
         machine !== undefined && socket.localPort === machine.port ? machine : { metricsText, readiness };
-      answer(request, response, monitoring, stranger).catch((error: Error) => {
+      answer(request, response, monitoring, stranger, gate).catch((error: Error) => {
         if (response.headersSent) response.destroy();
         else reply(response, 500, `${error.message}\n`);
       });
@@ -196,6 +198,7 @@ async function answer(
   response: ServerResponse,
   { metricsText, readiness }: Monitoring,
   stranger: Stranger | undefined,
+  gate: HttpGate | undefined,
 ): Promise<void> {
   if (request.method !== 'GET' && request.method !== 'HEAD') {
     response.setHeader('Allow', 'GET, HEAD');
@@ -206,14 +209,13 @@ async function answer(
   }
   const [path, query] = (request.url ?? '').split('?', 2);
   switch (path) {
-    case '/metrics':
-      if (stranger !== undefined) {
-        stranger.report?.();
-        reply(response, 403, `${stranger.problem}\n`);
-        return;
-      }
-      reply(response, 200, await metricsText(), metricsContentType);
+    case '/metrics': {
+      stranger?.report?.();
+      const problem = stranger?.problem ?? (await gate?.metricsProblem?.(request));
+      if (problem === undefined) reply(response, 200, await metricsText(), metricsContentType);
+      else reply(response, 403, `${problem}\n`);
       return;
+    }
     case '/healthz':
       reply(response, 200, 'alive\n');
       return;

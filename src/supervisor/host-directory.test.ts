@@ -82,14 +82,22 @@ test.each([
   ['n3 n4', /^3: .* belongs to node n3, node n4, .* for n1, n2,/],
   ['b.shards=2 b-0', /^3: .* belongs to machine b,/],
 ])('--nodes n1,n2 on a disk with "%s"', async (entries, expected) => {
-  const flags = { data: disk(entries), member: ['n1@10.0.0.1/h', 'n2@10.0.0.1:8400:8500:8600/h'], set: [] };
+  const flags = {
+    data: disk(entries),
+    member: ['n1@10.0.0.1/h', 'n2@10.0.0.1:8400:8500:8600/h'],
+    set: ['insecure=true'],
+  };
   expect(await outcomeOf(() => planHostNodes(['n1', 'n2'], flags, terminal, async () => false))).toMatch(
     expected,
   );
 });
 
 test('--nodes shares a directory with stopped members only if all its nodes are new', async () => {
-  const flags = { data: disk('n3'), member: ['n1@10.0.0.1/h', 'n2@10.0.0.1:8400:8500:8600/h'], set: [] };
+  const flags = {
+    data: disk('n3'),
+    member: ['n1@10.0.0.1/h', 'n2@10.0.0.1:8400:8500:8600/h'],
+    set: ['insecure=true'],
+  };
   const outcomeWith = (...added: string[]): Promise<string> =>
     outcomeOf(() => planHostNodes(['n1', 'n2'], flags, terminal, async ({ node }) => added.includes(node)));
   expect(await outcomeWith('n1', 'n2')).toBe('starts');

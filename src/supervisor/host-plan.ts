@@ -3,6 +3,7 @@
 import { basename, dirname, join } from 'node:path';
 import { type Config, ownMember } from '../config/config.ts';
 import { ConfigError } from '../config/config-error.ts';
+import { requireTls } from '../config/open-ports.ts';
 import { machineEntryOf } from '../core/cluster-map/shards.ts';
 import { shardId } from '../core/layout/machines.ts';
 import { loadConfig, type ServerFlags } from '../server/server-settings.ts';
@@ -36,6 +37,7 @@ export async function planHostNodes(
     const { machine } = ownMember(config);
     if (machine !== undefined)
       throw new ConfigError([`--nodes: ${machine} has shards, so start it with --node ${machine}`]);
+    requireTls(config);
     const data = dataOf(config.storage.path, id);
     return { id, config, flags: { ...own, data, logFormat: flags.logFormat ?? 'json' } };
   });

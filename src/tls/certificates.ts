@@ -1,6 +1,6 @@
 /**
  * Holds a node's current certificates and reloads them. It polls the files instead of watching them, because Kubernetes swaps a
- * parent symlink and network file systems send no events. A reload doesn't affect open connections.
+ * parent symlink and network file systems send no events.
  */
 
 import { readFile } from 'node:fs/promises';
@@ -42,6 +42,7 @@ export class Certificates implements BackgroundService {
   readonly #options: CertificatesOptions;
   readonly #timer: Timer;
   readonly #listeners: (() => void)[] = [];
+  readonly #pollListeners: (() => void)[] = [];
   #texts: CredentialTexts;
   #current: Credentials;
   /** What the last poll found, if it failed: either the invalid file contents or the read error. */
@@ -80,6 +81,11 @@ export class Certificates implements BackgroundService {
 
   onChange(listener: () => void): void {
     this.#listeners.push(listener);
+  }
+
+  /** Calls the listener after each poll of the files, whether or not they have changed. */
+  onPoll(listener: () => void): void {
+    this.#pollListeners.push(listener);
   }
 
   /**
@@ -132,6 +138,7 @@ export class Certificates implements BackgroundService {
     } catch (error) {
       this.#reject((error as Error).message, (error as Error).message);
     } finally {
+      for (const listener of this.#pollListeners) listener();
       await this.#checkCurrent();
       this.#isLooking = false;
     }

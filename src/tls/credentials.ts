@@ -21,6 +21,8 @@ export interface Credentials {
   readonly context: SecureContextOptions;
   /** The node's own certificate, followed by any issuer certificates that were found in the files. */
   readonly chain: readonly [ChainLink, ...ChainLink[]];
+  /** The certificates in the CA file. */
+  readonly authorities: readonly X509Certificate[];
   /** The certificate's subject. */
   readonly bearer: Caller;
   /** False if the certificate's extended key usage doesn't allow server authentication. */
@@ -74,6 +76,7 @@ export function credentialsOf(texts: CredentialTexts, files: CredentialFiles): C
   return {
     context,
     chain: chainOf(leaf, intermediates, authorities),
+    authorities,
     bearer: callerOf('', leaf.subjectAltName),
     allowsServerAuth: leaf.keyUsage?.includes(serverAuthOid) ?? true,
   };
@@ -106,6 +109,17 @@ function chainOf(
     chain.push(link(authorities.includes(last) ? 'authority' : 'intermediate', last));
   }
   return chain;
+}
+
+/** Returns true if a certificate that passed an earlier handshake still has a chain to one of the trusted CAs. */
+export function isTrusted(presented: X509Certificate, { authorities }: Credentials): boolean {
+  const intermediates: X509Certificate[] = [];
+  for (let next = presented.issuerCertificate; next !== undefined; next = next.issuerCertificate)
+    intermediates.push(next);
+  return (
+    authorities.some(({ raw }) => raw.equals(presented.raw)) ||
+    chainOf(presented, intermediates, authorities).some(({ role }) => role === 'authority')
+  );
 }
 
 export function lifeOf({ validFromDate, validToDate }: X509Certificate): Life {

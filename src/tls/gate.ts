@@ -13,10 +13,11 @@ import type { Env, Timer } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
 import { LogThrottle } from '../observe/log-throttle.ts';
 import type { Certificates } from './certificates.ts';
+import { CertifiedConnections } from './certified-connections.ts';
 import { markCaller } from './connection-caller.ts';
 import { type Caller, callerOf } from './core/caller.ts';
 import { certificateProblem, problemText } from './core/certificate-problem.ts';
-import { lifeOf } from './credentials.ts';
+import { type Credentials, lifeOf } from './credentials.ts';
 import { setServerContext } from './tls-server.ts';
 
 export type Requirement = 'off' | 'optional' | 'required';
@@ -37,6 +38,8 @@ export interface GateOptions {
    * doesn't.
    */
   readonly servesUnauthenticated?: boolean;
+  /** True if a connection stays open after its certificate has expired or its CA has been removed. */
+  readonly keepsConnections?: boolean;
   /**
    * The limit on the total number of pending handshakes and rejected connections. At the limit, the gate
    * closes the oldest rejected connection. If there is none, it closes the oldest handshake. Idle connections
@@ -67,6 +70,8 @@ interface Arrival {
   readonly socket: Socket;
   readonly timer: Timer;
   readonly enter: Enter;
+  /** A reload during the handshake doesn't change the CAs that the handshake trusts. */
+  readonly credentials: Credentials;
 }
 
 const handshakeByte = 22;
@@ -86,6 +91,7 @@ export class Gate {
   readonly #strangers = new Set<Socket>();
   /** Connections that haven't sent their first TLS record. They are evicted before other handshakes. */
   readonly #silent = new Set<string>();
+  readonly #certified = new CertifiedConnections();
   readonly #throttle = new LogThrottle(warningEveryMs);
   /** The number of consecutive aborted handshakes per address. */
   readonly #leaves = new Map<string, number>();
@@ -103,6 +109,13 @@ export class Gate {
     this.#server.on('secureConnection', (socket) => this.#secured(socket));
     this.#server.on('tlsClientError', (error, socket) => this.#broken(error, socket));
     certificates.onChange(() => setServerContext(this.#server, certificates.current.context));
+    certificates.onPoll(() =>
+      this.#certified.closeInvalid(
+        certificates.current,
+        dependencies.env.clock.wallMicros() / 1000,
+        (socket, reason) => this.#warn(reason, socket, `a connection was closed: ${reason}`),
+      ),
+    );
   }
 
   /** The number of pending handshakes. */
@@ -123,7 +136,7 @@ export class Gate {
       this.#leave(name, socket);
       socket.destroy();
     });
-    this.#arrivals.set(name, { socket, timer, enter });
+    this.#arrivals.set(name, { socket, timer, enter, credentials: this.#deps.certificates.current });
     this.#silent.add(name);
     socket.once('close', () => {
       const hasBegun = !this.#silent.has(name);
@@ -199,6 +212,8 @@ export class Gate {
       return;
     }
     markCaller(socket, caller);
+    if (this.#options.keepsConnections !== true)
+      this.#certified.add(socket, certificate, arrival.credentials);
     arrival.enter(socket, undefined);
   }
 

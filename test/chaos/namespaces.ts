@@ -37,7 +37,9 @@ export class NamespaceNetwork implements ChaosNetwork {
 
   commandPrefix(node: number): readonly string[] {
     // `ip netns exec` would give the process private mounts, which can't be unmounted from outside.
-    return [pathOf('nsenter') ?? 'nsenter', `--net=/run/netns/${this.#name(node)}`];
+    const enter = [pathOf('nsenter') ?? 'nsenter', `--net=/run/netns/${this.#name(node)}`];
+    // The nodes serve each other without TLS, at addresses that aren't loopback addresses.
+    return [...enter, 'env', 'KINDRED_INSECURE=true'];
   }
 
   async cut(links: readonly DirectedLink[]): Promise<void> {

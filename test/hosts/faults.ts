@@ -17,6 +17,7 @@ const desk = new Host('desk', 9);
 
 const configuration = `
 cluster: { id: shop, partitions: 256 }
+insecure: true
 storage: { path: /var/lib/kindred }
 members:
   - { id: n1, host: db1.shop.test, region: eu }

@@ -64,11 +64,20 @@ async function installUnit(host: Host, unit: string): Promise<void> {
 }
 
 await step('running.md: start three nodes', async () => {
-  configure(running.block('id: shop-eu'));
+  const file = running.block('id: shop-eu');
+  assert.ok(file.includes(security.block('tls:')), 'running.md and security.md differ in their tls sections');
+  db1.write('open.yaml', file.replace(security.block('tls:'), ''));
+  await assert.rejects(db1.run('kindred server --config open.yaml --node n1'), /without TLS.*--insecure/);
+  configure(file);
+  desk.write('shop-eu.yaml', file);
+  const [create, variables] = linesOf(running.block('certs init')) as [string, string];
+  assert.equal(create, security.block('certs init').trim());
+  await desk.run(create);
+  setVariables(variables);
+  for (const [index, machine] of [db1, db2, db3].entries()) copyCertificates(`n${index + 1}`, machine);
   await serve(running.block('--node n1'));
   await ready(db1, db2, db3);
   await follow(running.block('$ kindred status'));
-  await desk.run('kindred put cart milk');
   await desk.run(running.inline('cluster plan --zone'));
 });
 
@@ -96,21 +105,19 @@ await step('running.md and regions.md: the files for 48 shards and for two regio
   assert.equal((await members(regions, 'kindred server --config shop-eu.yaml --node u1')).length, 6);
 });
 
-await step('security.md: enable TLS and the HTTP API', async () => {
-  await desk.run(security.block('certs init'));
+await step('security.md: connect with a certificate, and enable the HTTP API', async () => {
   const founders = [db1, db2, db3];
-  for (const [index, machine] of founders.entries()) copyCertificates(`n${index + 1}`, machine);
-  configure(security.block('tls:') + security.block('http:'));
+  configure(security.block('http:'));
   await Promise.all(founders.map((machine) => machine.stop()));
   await serve(running.block('--node n1'));
   await ready(...founders);
   const status = await eventually(() => desk.run(security.block('kindred status')));
   assert.match(status, /3 of 3 nodes up.*certificate/s);
-  await assert.rejects(desk.run('kindred get cart --ca certs/ca.crt'), /certificate/);
-  setVariables(security.block('export KINDRED_CA'));
+  await assert.rejects(desk.run('unset BASH_ENV KINDRED_CERT KINDRED_KEY; kindred get cart'), /certificate/);
+  await assert.rejects(desk.run('curl -fsS --cacert certs/ca.crt https://10.0.0.1:7600/metrics'), /403/);
   await desk.run(security.block('grpcurl'));
   const browse = (origin: string): Promise<string> =>
-    desk.run(`curl -fsS --cacert certs/ca.crt --cert certs/alice.crt --key certs/alice.key --json {} \
+    desk.run(`curl -fsS --cacert certs/ca.crt --cert certs/admin.crt --key certs/admin.key --json {} \
       -H 'Host: kindred.example.com' -H 'Origin: ${origin}' https://10.0.0.1:7600/kindred.v1.AccessService/WhoAmI`);
   await browse('https://shop.example.com');
   await assert.rejects(browse('https://other.example.com'), /403/);
@@ -189,8 +196,8 @@ await step('access-control.md: generic gRPC tools authenticate with a certificat
   db1.write('/etc/kindred.yaml', file.replace('certificates: required', 'certificates: optional'));
   await db1.run('systemctl stop kindred@n1; systemctl start kindred@n1');
   await ready(db1, db3, db4, db5);
-  await desk.run('kindred access identity alice --role admin');
-  setVariables(`export KINDRED_TOKEN=${await desk.run('kindred token create alice')}`);
+  await desk.run('kindred access identity admin --role admin');
+  setVariables(`export KINDRED_TOKEN=${await desk.run('kindred token create admin')}`);
   await desk.run('kindred access mode enforce');
   const commands = linesOf(
     security.block('grpcurl') + new Guide('operating/access-control.md').block('grpcurl'),
@@ -198,7 +205,7 @@ await step('access-control.md: generic gRPC tools authenticate with a certificat
   assert.equal(commands.length, 4);
   for (const [index, command] of commands.entries()) {
     assert.partialDeepStrictEqual(JSON.parse(await desk.run(command)), {
-      identity: 'alice',
+      identity: 'admin',
       roles: ['admin'],
     });
     const call = (method: string, message: object): Promise<string> =>

@@ -119,6 +119,7 @@ await step("the node's unit fails with an invalid file, and starts with a valid 
   await guest.run(`cat >shop-eu.yaml <<END
 cluster: { id: shop-eu, partitions: 64 }
 members: [{ id: n1, host: ${guest.address} }]
+insecure: true
 storage: { path: /var/lib/kindred }
 buckets: [{ name: strict, conflict_policy: linearizable }]
 typo: 1

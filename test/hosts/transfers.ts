@@ -21,7 +21,9 @@ for (const host of [db3, db4, app]) host.narrow(megabitsPerSecond);
 const founders = '--member n1@10.0.0.1 --member n2@10.0.0.2 --member n3@10.0.0.3';
 const joining = '--join 10.0.0.1 --member n4@10.0.0.4';
 const start = (machine: Host, flags: string): Promise<void> =>
-  machine.serve(`kindred server --data /var/lib/kindred --node ${machine.name.replace('db', 'n')} ${flags}`);
+  machine.serve(
+    `kindred server --insecure --data /var/lib/kindred --node ${machine.name.replace('db', 'n')} ${flags}`,
+  );
 const connection = { url: 'kindred://10.0.0.1,10.0.0.2', timeoutMs: 60_000 };
 const wasteful: string[] = [];
 

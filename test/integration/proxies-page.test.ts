@@ -120,6 +120,7 @@ test('a large put from the console and a watch pass through nginx over HTTP', as
   const port = await startProxy(proxies[0] as Proxy, '## The HTTP API', context);
   const key = keyOf('http');
   await expect.poll(() => call(port, 'KeyValueService/Get', { key })).toMatchObject({ status: 200 });
+  expect(await send(port, '/metrics')).toMatchObject({ status: 404 });
   const message = JSON.stringify({ key, omitData: true });
   const head = headOf(
     'WatchService/Watch',
@@ -142,6 +143,7 @@ test('the API and its OpenAPI document work under a path prefix', async (context
   const port = await startProxy(proxies[0] as Proxy, pathPrefix, context);
   const documentPath = '/kindred/v1/openapi.json';
   await expect.poll(() => send(port, documentPath)).toMatchObject({ status: 200 });
+  expect(await send(port, '/kindred/metrics')).toMatchObject({ status: 404 });
   const { servers } = (await send(port, documentPath)).json;
   expect(new URL(servers[0].url, `http://localhost${documentPath}`).pathname).toBe('/kindred/');
 

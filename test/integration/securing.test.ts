@@ -1,5 +1,5 @@
 /**
- * A cluster moves from plaintext to TLS, rotates its certificates repeatedly and switches to a new CA, all while a client writes.
+ * A cluster moves from `insecure` to TLS, rotates its certificates repeatedly and switches to a new CA, all while a client writes.
  * No acknowledged write is lost, and only calls to restarting nodes fail.
  */
 
@@ -13,6 +13,7 @@ import { ClusterClient } from '../../src/toolkit/client/client.ts';
 import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import { testWithAndWithoutShards } from '../support/clusters/with-shards.ts';
 import { Loops } from '../support/loops.ts';
+import { seeminglyPublicHost } from '../support/tls/seemingly-public-host.ts';
 import { TestAuthority } from '../support/tls/test-authority.ts';
 
 type Tls = ConstructorParameters<typeof ClusterClient>[1]['tls'];
@@ -101,11 +102,13 @@ testWithAndWithoutShards(
   'enables TLS step by step on a running cluster, and then switches to a new CA',
   { tags: 'slow' },
   async (shards) => {
-    await using cluster = await RealCluster.start({
+    await using cluster = await RealCluster.plan({
       shards,
       flags: quickFlags,
-      settings: ['tls.reload_ms=50', 'limits.handshake_ms_max=60000'],
+      settings: [`listen.host=${seeminglyPublicHost}`, 'tls.reload_ms=50', 'limits.handshake_ms_max=60000'],
     });
+    for (const node of cluster.nodes) node.start(['--insecure']);
+    await cluster.ready();
     const folder = join(cluster.directory, 'certs');
     mkdirSync(folder);
     const [old, next] = [await TestAuthority.create(), await TestAuthority.create()];
@@ -129,7 +132,7 @@ testWithAndWithoutShards(
       expect(await node.kill('SIGTERM')).toBe(0);
       // The other nodes must serve without it, so that a quick restart can't hide an outage.
       await writer.acknowledgedMoreThan(writer.acknowledged.length + 1);
-      node.start(settings(node, clients, peers));
+      node.start([...settings(node, clients, peers), ...(peers === 'required' ? [] : ['--insecure'])]);
       await node.ready();
       for (const other of cluster.others(node)) await other.ready();
     };

@@ -64,7 +64,13 @@ testWithAndWithoutShards('a node reports its start while DNS is silent', {}, asy
     dns.lookup = dns.promises.lookup = () => new Promise(() => setInterval(() => {}, 1000));
     syncBuiltinESMExports();`);
   const network = { hostOf: () => 'n1.invalid' };
-  await using cluster = await RealCluster.plan({ ...options, shards, nodeFlags, network });
+  await using cluster = await RealCluster.plan({
+    ...options,
+    shards,
+    nodeFlags,
+    network,
+    settings: ['insecure=true'],
+  });
   const node = cluster.node(0);
   const hasReported = watchReport(node);
   node.start();

@@ -13,6 +13,7 @@ const commonSections = [
   'members',
   'join',
   'initial_cluster_state',
+  'insecure',
   'buckets',
   'listen',
   'http',

@@ -119,3 +119,21 @@ test('a command that fences another between its key and its certificate complete
   expect(runs.map(({ code }) => code).sort()).toEqual([0, 2]);
   expect(read('ca.crt').checkPrivateKey(createPrivateKey(readFileSync(join(folder, 'ca.key'))))).toBe(true);
 });
+
+test('init --config certifies every machine of the file, and an administrator', async () => {
+  const file = join(folder, '..', 'shop.yaml');
+  const members = '[{ id: a, host: 10.0.0.1, shards: 2 }, { id: b, host: b.example.com }]';
+  writeFileSync(file, `cluster: { id: shop }\nmembers: ${members}\n`);
+  expect((await certs('init', '--config', `${file}.missing`)).err).toMatch(/^error: .*cannot be read/s);
+  expect((await certs('init', '--config', file)).code).toBe(0);
+  expect(
+    readdirSync(folder)
+      .filter((name) => name.endsWith('.crt'))
+      .sort(),
+  ).toEqual(['a.crt', 'admin.crt', 'b.crt', 'ca.crt']);
+  expect(read('a.crt').subjectAltName).toContain('URI:kindred://shop/node/a');
+  expect(read('a.crt').checkIP('10.0.0.1')).toBe('10.0.0.1');
+  expect(read('b.crt').checkHost('b.example.com')).toBe('b.example.com');
+  expect(read('admin.crt').subjectAltName).toBe('URI:kindred://shop/client/admin');
+  expect(read('admin.crt').validToDate.getTime()).toBeLessThan(read('ca.crt').validToDate.getTime());
+});

@@ -1,5 +1,8 @@
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
+import { ConfigError } from '../../config/config-error.ts';
 import { hostProblem } from '../../config/host.ts';
+import { machineEntries } from '../../core/cluster-map/shards.ts';
+import { loadConfig } from '../../server/server-settings.ts';
 import { clientNameProblem } from '../../tls/core/bearer.ts';
 import {
   authorityName,
@@ -20,9 +23,15 @@ interface CertsFlags {
   readonly force?: boolean;
 }
 
+interface InitFlags extends CertsFlags {
+  readonly clusterId: string;
+  readonly config?: string;
+}
+
 const idPattern = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
 /** The maximum validity period, 100 years. It is limited because some programs reject dates after the year 9999. */
 const daysMax = 36_500;
+const certificateDays = 365;
 
 export function addCertsCommand(program: Command, context: CommandContext): void {
   const { terminal } = context;
@@ -34,26 +43,21 @@ export function addCertsCommand(program: Command, context: CommandContext): void
       terminal.out(`${await make()}\n`);
     } catch (error) {
       const isSystemError = error instanceof Error && 'syscall' in error;
-      if (!(error instanceof UsageError) && !isSystemError) throw error;
+      if (!(error instanceof UsageError || error instanceof ConfigError || isSystemError)) throw error;
       terminal.err(`error: ${error.message}\n`);
       context.exit(isSystemError ? CLIENT_EXIT.failed : CLIENT_EXIT.usage);
     }
   };
   withFileOptions(certs.command('init').description('create the CA that signs the certificates'), 3650)
     .option('--cluster-id <id>', 'ID of the cluster, as in the cluster.id setting', 'kindred')
-    .action((flags: CertsFlags & { clusterId: string }) =>
-      run(async () => {
-        checkId(flags.clusterId, '--cluster-id');
-        const folder = folderOf(flags);
-        const notAfter = await initAuthority(folder, flags.clusterId, optionsOf(flags));
-        const { certificate, key } = pairPaths(folder, authorityName);
-        return (
-          `${certificate}: CA certificate of cluster ${flags.clusterId}, valid until ${dayText(notAfter)}. Copy it to all nodes and clients\n` +
-          `${key}: CA private key. Anyone who has it can issue certificates, so keep it secret and don't copy it to the nodes`
-        );
-      }),
-    );
-  withFileOptions(certs.command('node <id>').description('create a node certificate'), 365)
+    .addOption(
+      new Option(
+        '-c, --config <file>',
+        "take the cluster's ID from this configuration file, and also create one-year certificates for its members and for the client admin",
+      ).conflicts('clusterId'),
+    )
+    .action((flags: InitFlags) => run(() => init(flags, terminal)));
+  withFileOptions(certs.command('node <id>').description('create a node certificate'), certificateDays)
     .option(
       '--host <host>',
       'host name or IP address of the node, as in its members[].host setting; repeatable',
@@ -72,14 +76,39 @@ export function addCertsCommand(program: Command, context: CommandContext): void
         );
       }),
     );
-  withFileOptions(certs.command('client <name>').description('create a client certificate'), 365).action(
-    (name: string, flags: CertsFlags) =>
-      run(async () => {
-        const problem = clientNameProblem(name);
-        if (problem !== undefined) throw new UsageError(`the client name ${problem}`);
-        return issuedText(await issueInto(folderOf(flags), { kind: 'client', name }, [], optionsOf(flags)));
-      }),
+  withFileOptions(
+    certs.command('client <name>').description('create a client certificate'),
+    certificateDays,
+  ).action((name: string, flags: CertsFlags) =>
+    run(async () => {
+      const problem = clientNameProblem(name);
+      if (problem !== undefined) throw new UsageError(`the client name ${problem}`);
+      return issuedText(await issueInto(folderOf(flags), { kind: 'client', name }, [], optionsOf(flags)));
+    }),
   );
+}
+
+async function init(flags: InitFlags, terminal: CommandContext['terminal']): Promise<string> {
+  const loaded =
+    flags.config === undefined
+      ? undefined
+      : loadConfig({ config: flags.config, member: [], set: [], isForAnyMember: true }, terminal).config;
+  const config = loaded?.founding ?? loaded;
+  const clusterId = config?.cluster.id ?? flags.clusterId;
+  checkId(clusterId, '--cluster-id');
+  const folder = folderOf(flags);
+  const notAfter = await initAuthority(folder, clusterId, optionsOf(flags));
+  const { certificate, key } = pairPaths(folder, authorityName);
+  const lines = [
+    `${certificate}: CA certificate of cluster ${clusterId}, valid until ${dayText(notAfter)}. Copy it to all nodes and clients`,
+    `${key}: CA private key. Anyone who has it can issue certificates, so keep it secret and don't copy it to the nodes`,
+  ];
+  if (config === undefined) return lines.join('\n');
+  const options = optionsOf({ ...flags, days: certificateDays });
+  lines.push(issuedText(await issueInto(folder, { kind: 'client', name: 'admin' }, [], options)));
+  for (const { id, host } of machineEntries(config.members))
+    lines.push(issuedText(await issueInto(folder, { kind: 'node', name: id }, [host], options)));
+  return lines.join('\n');
 }
 
 function withFileOptions(command: Command, days: number): Command {

@@ -1,6 +1,7 @@
 import { type Command, Option } from 'commander';
 import { type Config, canonicalConfiguration, configurationFile, ownMember } from '../../config/config.ts';
 import { ConfigError } from '../../config/config-error.ts';
+import { requireTls } from '../../config/open-ports.ts';
 import type { ParsedConfig } from '../../config/parse-config.ts';
 import { withListenAddresses } from '../../server/listen-address.ts';
 import { type LinkOverrides, runNode } from '../../server/run-node.ts';
@@ -96,6 +97,7 @@ export function addServerCommand(program: Command, context: CommandContext): voi
       }
       if (!isPrinting) {
         const { config } = loaded;
+        requireTls(config);
         requireStoredShards(config);
         if (!isSupervisedShard(loaded, flags)) await requireOwnDirectory(config, () => isNewMember(config));
       }

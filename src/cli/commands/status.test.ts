@@ -15,9 +15,6 @@ test('status shows the nodes and their alarms', async () => {
   expect(status.out).toContain('! n1: disk is 95 % full');
   expect(status.out).toContain('! n2: request failed');
   expect(status.out).toMatch(/synced +leads +certificate\n(.|\n)*12 +200d/);
-  expect(status.out).toContain(
-    '! plaintext ports are open to other machines on n1: anyone who can reach them can',
-  );
   expect((await run(['status', '--json'])).json()).toMatchObject({
     healthy: false,
     nodes: [{ gauges: { stored_bytes: 7 }, sees: [{ id: 'n2', state: 'failed', phi: 9.5 }] }, { sees: [] }],

@@ -183,7 +183,6 @@ function statusText(report: StatusReport, colors: Colors, columns: number): stri
     hasShards ? '' : peerMatrix(nodes, colors, columns),
     ...notes.map((note) => `${colors.red('!')} ${note}\n`),
     ...report.warnings.map(({ problem, remedy }) => `${colors.yellow('!')} warning: ${problem} ${remedy}\n`),
-    plainTextNote(nodes, colors),
     sharedHostNotes(nodes, colors),
   ].join('');
 }
@@ -193,16 +192,6 @@ const columnNames = ['address', 'zone', 'state', 'owns', 'version', 'uptime', 's
 function certificateText({ gauges }: NodeReport): string {
   const days = gauges['certificate_days_left'];
   return days === undefined ? '-' : `${days}d`;
-}
-
-/** Warns about plaintext ports. This isn't an alarm, because such ports are normal for a cluster without TLS. */
-function plainTextNote(nodes: readonly NodeReport[], colors: Colors): string {
-  const open = nodes.filter(({ gauges }) => (gauges['plain_ports'] ?? 0) > 0).map(({ id }) => id);
-  if (open.length === 0) return '';
-  return (
-    `${colors.yellow('!')} plaintext ports are open to other machines on ${open.join(', ')}: anyone who can reach them can read and ` +
-    'change all data (docs/operating/security.md)\n'
-  );
 }
 
 /** This isn't an alarm, because an alarm would block the rolling upgrade of a cluster that has always run this way. */

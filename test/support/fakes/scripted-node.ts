@@ -319,7 +319,7 @@ const administration: Partial<DiagnosticServiceImplementation & BucketServiceImp
     if (addressee(context) === 'n2') rejectForwarding(context);
     return {
       node: undefined,
-      gauges: { stored_bytes: 7, plain_ports: 1, certificate_days_left: 200, partitions_led: 12 },
+      gauges: { stored_bytes: 7, certificate_days_left: 200, partitions_led: 12 },
       alarms: ['disk is 95 % full'],
     };
   },

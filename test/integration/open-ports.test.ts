@@ -1,0 +1,133 @@
+/** A node that other hosts can reach serves only authenticated callers, unless it has the setting `insecure`. */
+
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { ChannelCredentials } from '@grpc/grpc-js';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { newToken } from '../../src/cli/new-token.ts';
+import { freeAddress, type LocalNode, startLocalNode } from '../support/clusters/local-nodes.ts';
+import { RealCluster } from '../support/clusters/real-cluster.ts';
+import { testWithAndWithoutShards } from '../support/clusters/with-shards.ts';
+import { clientsOf } from '../support/grpc/client-port.ts';
+import { call, type SendOptions, send } from '../support/http/http-client.ts';
+import { seeminglyPublicHost } from '../support/tls/seemingly-public-host.ts';
+import { TestAuthority, TestCredentials } from '../support/tls/test-authority.ts';
+
+const credentials = new TestCredentials();
+let stranger: SendOptions & { readonly ca: string };
+let admin: SendOptions;
+
+beforeAll(async () => {
+  const authority = await TestAuthority.create();
+  credentials.write(await authority.issue('node', 'n1'), authority.certificate);
+  const { certificate: cert, key } = await authority.issue('client', 'admin');
+  stranger = { ca: authority.certificate };
+  admin = { ...stranger, cert, key };
+});
+afterAll(() => credentials.remove());
+
+async function start(clientCertificates: string, settings: object = {}): Promise<LocalNode> {
+  const node = await startLocalNode({
+    cluster: { id: 'test', partitions: 64 },
+    members: [{ id: 'n1', ...(await freeAddress()) }],
+    listen: { host: seeminglyPublicHost },
+    http: { api: true },
+    tls: { ...credentials.files, client_certificates: clientCertificates },
+    ...settings,
+  });
+  onTestFinished(node.stop);
+  return node;
+}
+
+async function change({ node }: LocalNode, caller: SendOptions, ...changes: object[]): Promise<void> {
+  const reply = await call(node.addresses.http, 'AccessService/ChangeAccess', { changes }, caller);
+  expect(reply.status, reply.text).toBe(200);
+}
+
+function bearer(token: string): SendOptions {
+  return { ...stranger, headers: { authorization: `Bearer ${token}` } };
+}
+
+async function createToken(node: LocalNode, identity: string, roles: string[]): Promise<SendOptions> {
+  const { id, text, hash } = newToken();
+  const token = { id, identity, hash: Buffer.from(hash).toString('base64') };
+  await change(node, admin, { identity: { name: identity, roles } }, { token });
+  return bearer(text);
+}
+
+/** Returns each caller's status codes for a scan and for the metrics. */
+function statuses({ node }: LocalNode, ...callers: SendOptions[]): Promise<string[]> {
+  const status = async (path: string, caller: SendOptions): Promise<unknown> =>
+    (await send(node.addresses.http, path, caller)).status;
+  return Promise.all(
+    callers.map(
+      async (one) => `${await status('/v1/buckets/default/keys', one)} ${await status('/metrics', one)}`,
+    ),
+  );
+}
+
+testWithAndWithoutShards('a node without TLS exits with advice', { tags: 'slow' }, async (shards) => {
+  await using cluster = await RealCluster.plan({
+    nodes: 1,
+    shards,
+    flags: ['--listen', seeminglyPublicHost],
+  });
+  const node = cluster.node(0);
+  node.start();
+  expect(await node.exited).toBe(2);
+  expect(node.log).toMatch(/the client port \d+, peer port \d+, and HTTP port \d+ on .* add --insecure/);
+});
+
+test('callers need credentials from the first request, and in every access mode', {
+  tags: 'slow',
+}, async () => {
+  const node = await start('optional');
+  const options = { 'grpc.ssl_target_name_override': 'localhost' };
+  const grpc = clientsOf(node.address, options, ChannelCredentials.createSsl(Buffer.from(stranger.ca)));
+  onTestFinished(() => grpc.channel.close());
+  const expectStrangersRejected = async (): Promise<void> => {
+    expect(await statuses(node, stranger, bearer(newToken().text))).toEqual(['401 403', '401 403']);
+    await expect(grpc.keyValue.get({ key: { key: Buffer.from('k') } })).rejects.toThrow(/UNAUTHENTICATED/);
+    for (const caller of [{}, stranger])
+      expect(await send(node.node.addresses.http, '/readyz', caller)).toMatchObject({ status: 200 });
+  };
+  await expectStrangersRejected();
+  expect(await statuses(node, admin)).toEqual(['200 200']);
+
+  const [operator, tenant] = [
+    await createToken(node, 'admin', ['admin']),
+    await createToken(node, 'tenant', []),
+  ];
+  await change(node, admin, { mode: 'ACCESS_MODE_ENFORCE' });
+  await expectStrangersRejected();
+  expect(await statuses(node, admin, operator, tenant)).toEqual(['200 200', '200 200', '403 403']);
+
+  // Outside the mode `enforce`, this identity would have every permission.
+  await change(node, admin, { identity: { name: 'anonymous' } });
+  for (const mode of ['ACCESS_MODE_REPORT', 'ACCESS_MODE_OPEN']) {
+    await change(node, admin, { mode });
+    await expectStrangersRejected();
+    expect(await statuses(node, admin, operator, tenant)).toEqual(['200 200', '200 200', '200 200']);
+  }
+});
+
+test('without client certificates, a node starts once its cluster enforces permissions', {
+  tags: 'slow',
+}, async () => {
+  const path = mkdtempSync(join(tmpdir(), 'kindred-open-ports-'));
+  onTestFinished(() => rmSync(path, { recursive: true, force: true }));
+  const same = { storage: { engine: 'lsm', path }, members: [{ id: 'n1', ...(await freeAddress()) }] };
+  await expect(start('off', same)).rejects.toThrow('would serve other hosts without authenticating them');
+
+  const open = await start('optional', { ...same, insecure: true });
+  expect(await statuses(open, stranger)).toEqual(['200 200']);
+  const operator = await createToken(open, 'admin', ['admin']);
+  await change(open, operator, { mode: 'ACCESS_MODE_ENFORCE' });
+  await open.stop();
+
+  const node = await start('off', same);
+  expect(await statuses(node, stranger, operator)).toEqual(['401 403', '200 200']);
+  await change(node, operator, { mode: 'ACCESS_MODE_OPEN' });
+  expect(await statuses(node, stranger, operator)).toEqual(['401 403', '200 200']);
+});
