@@ -113,9 +113,9 @@ async function printGet(
     // A piped value has no trailing newline. Write a newline to standard error, in case both streams go to the same file.
     const isRaw = value !== undefined && !terminal.outIsTerminal && encodingOf(flags) === 'text';
     if (isRaw && value.data.at(-1) !== 0x0a) terminal.err('\n');
-    if (value?.contentType) terminal.err(`type     ${value.contentType}\n`);
+    if (value?.contentType) terminal.err(`type     ${quoteUnlessPlain(value.contentType)}\n`);
     for (const [name, text] of Object.entries(value?.metadata ?? {}))
-      terminal.err(`metadata ${name}=${quote(text)}\n`);
+      terminal.err(`metadata ${quoteUnlessPlain(name)}=${quote(text)}\n`);
     terminal.err(`dot      ${names.dot(version.dot)}\nclock    ${names.clock(version)}\n`);
     if (version.writtenAt !== undefined) terminal.err(`written  ${timestampText(version.writtenAt)}\n`);
     if (version.expireTime !== undefined) terminal.err(`expires  ${timestampText(version.expireTime)}\n`);
@@ -123,6 +123,12 @@ async function printGet(
   terminal.err(`context  ${toBase64Url(response.context)}\n`);
   if (response.revision !== undefined) terminal.err(`revision ${response.revision}\n`);
   if (response.report !== undefined) terminal.err(`read     ${readReportText(response.report)}\n`);
+}
+
+/** A line break in a writer's text could otherwise pass for the start of another field. */
+function quoteUnlessPlain(text: string): string {
+  const quoted = quote(text);
+  return quoted === `"${text}"` ? text : quoted;
 }
 
 /** Writes the exact bytes to a pipe. On a terminal, ends the value with a line break and never prints raw control characters. */

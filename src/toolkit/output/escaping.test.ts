@@ -92,3 +92,18 @@ test('get --verbose starts on a new line, and prints the content type and metada
   expect(out).toBe('v');
   expect(err).toMatch(/^\ntype {5}text\/plain\nmetadata owner="ann"\ndot /);
 });
+
+test("get --verbose doesn't let a content type or a metadata name pass for another field", async () => {
+  const value = {
+    data: bytes('v'),
+    contentType: 'text/plain\nrevision 7',
+    metadata: { 'a\nexpires  never': 'x', 'owner="ann" b': 'y' },
+  };
+  node.responses.get = () => ({ ...found('v'), versions: [{ ...plain, body: { $case: 'value', value } }] });
+  const { err } = await run(['get', 'k', '--verbose']);
+  expect(err.split('\n').slice(1, 4)).toEqual([
+    'type     "text/plain\\nrevision 7"',
+    'metadata "a\\nexpires  never"="x"',
+    'metadata "owner=\\"ann\\" b"="y"',
+  ]);
+});
