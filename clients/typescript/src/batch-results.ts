@@ -23,7 +23,7 @@ export type BatchStream<Result> = AsyncGenerator<BatchResult<Result>, void, unde
 
 /**
  * The results of a batch write. `await` returns them in the order of the items, and throws {@link BatchError} if any item failed.
- * `for await` reads them as a {@link BatchStream}. If you have done neither when the batch fails, the process emits a warning.
+ * `for await` reads them as a {@link BatchStream}. If you have done neither when the batch fails, that is an unhandled rejection.
  */
 export type Batch<Result> = BatchStream<Result> &
   Pick<Promise<BatchSuccess<Result>[]>, 'then' | 'catch' | 'finally'>;
@@ -133,8 +133,8 @@ export function writeBatch<Result>(
   outcome.catch((error: unknown) => {
     // An invalid batch fails at once, so give the caller time to start reading.
     setImmediate(() => {
-      if (hasReader) return;
-      process.emitWarning(`a batch write failed, and its results were not read: ${error}`, 'KindredWarning');
+      // Fail as an unawaited put does.
+      if (!hasReader) void Promise.reject(error);
     });
   });
 

@@ -207,7 +207,7 @@ test('a batch write is sent even if its results are never read', async () => {
   });
   const batch = clientOf([responses]).batchWrite(writes);
   await expect.poll(() => received).toBe(3);
-  // If the batch were still running when the node stops, its warning would appear in a later test.
+  // If the batch were still running when the node stops, its failure would appear in a later test.
   await batch;
 });
 
@@ -227,9 +227,11 @@ test('an async function can return a batch read for its caller to iterate over',
   expect(await Promise.resolve(batch)).toBe(batch);
 });
 
-test('only the failure of an unread batch write causes a warning', async () => {
-  const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
-  onTestFinished(() => warn.mockRestore());
+test('only the failure of an unread batch write is an unhandled rejection', async () => {
+  const unhandled = vi.fn();
+  // Vitest ignores an unhandled rejection if there is another listener.
+  process.on('unhandledRejection', unhandled);
+  onTestFinished(() => void process.off('unhandledRejection', unhandled));
   const client = clientOf([
     await node({
       batchWrite: async function* () {
@@ -242,8 +244,10 @@ test('only the failure of an unread batch write causes a warning', async () => {
   for await (const result of failing()) expect(result.kind).toBe('failed');
   await failureOf(Promise.resolve(client.batchWrite('invalid' as never)));
   void client.batchWrite(writes, { attempts: 1 });
-  await expect.poll(() => warn.mock.calls, { timeout: 60_000 }).not.toEqual([]);
-  expect(warn.mock.calls).toEqual([[expect.stringContaining('3 of 3 batch items failed'), 'KindredWarning']]);
+  await expect.poll(() => unhandled.mock.calls, { timeout: 60_000 }).not.toEqual([]);
+  expect(unhandled.mock.calls.map(([error]) => error.message)).toEqual([
+    expect.stringContaining('3 of 3 batch items failed'),
+  ]);
 });
 
 test('an awaited batch throws if any item has failed or has no response', async () => {
