@@ -184,6 +184,13 @@ test.for<[string, Build]>([
 
     await besideSlowRequest('/slow?name=late', '/logout');
     expect([await ask('/user'), await ask('/get?name=late')]).toEqual(['nobody', '']);
+
+    const old = (await post('/set?name=visited')).cookie;
+    const renewed = (await post('/login?username=ann&password=secret', old)).cookie;
+    expect((await post('/user', old)).text).toBe('nobody');
+    expect((await post('/user', renewed)).text).toBe('ann');
+    await post('/logout', old);
+    expect((await post('/user', renewed)).text).toBe('nobody');
   },
 );
 

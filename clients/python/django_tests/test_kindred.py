@@ -25,12 +25,22 @@ from django.core.exceptions import ImproperlyConfigured
 from django.http import HttpResponse
 from django.test import RequestFactory, SimpleTestCase, override_settings
 
-from kindred import Bucket, Client, ConflictError, DeletePrefixResult, Found, KindredError, Outcome
+from kindred import (
+    BYTES_CODEC,
+    Bucket,
+    Client,
+    ConflictError,
+    DeletePrefixResult,
+    Found,
+    KindredError,
+    Outcome,
+)
 from kindred._blocking import Connections
 from kindred._failure import Failure
 from kindred._steps import Call
 from kindred.django.sessions import SessionStore
 
+DAY = 86_400
 DEFAULT = settings.CACHES["default"]
 
 
@@ -158,8 +168,8 @@ class CacheTests(SimpleTestCase):
 
 
 class SessionTests(SimpleTestCase):
-    def setUp(self):
-        session = SessionStore()
+    def setUp(self, store=SessionStore):
+        session = store()
         session.update({SESSION_KEY: "1", "cart": ["tea"], "coupon": "SPRING", "theme": "light"})
         session.save()
         self.key = session.session_key
@@ -204,7 +214,7 @@ class SessionTests(SimpleTestCase):
     def test_a_logout_between_the_read_and_the_write_of_a_save_is_final(self):
         for store in (DjangoStore, SessionStore):
             with self.subTest(store.__module__):
-                self.setUp()
+                self.setUp(store)
                 session, other = self.loaded(store), self.loaded(store)
 
                 def log_out_first(data, other=other, unpickle=pickle.loads):
@@ -335,6 +345,7 @@ class SessionTests(SimpleTestCase):
     def test_a_session_that_is_too_large_fails_to_save(self):
         for store in (DjangoStore, SessionStore):
             with self.subTest(store.__module__):
+                self.setUp(store)
                 session = self.loaded(store)
                 session["cart"] = "x" * 1_200_000
                 self.assertRaises(KindredError, session.save)
@@ -350,6 +361,86 @@ class SessionTests(SimpleTestCase):
         old.save()
         self.assertNotIn(old.session_key, (self.key, session.session_key))
         self.assertEqual(SessionStore(session.session_key).load(), dict(session))
+
+    def test_a_logout_ends_the_key_of_a_slower_concurrent_login(self):
+        first, second = self.loaded(), self.loaded()
+        first.cycle_key()
+        second.cycle_key()
+        first.flush()
+        self.assertFalse(second.exists(second.session_key))
+
+    def test_an_old_key_can_log_out_for_as_long_as_its_successor_lives(self):
+        session = self.loaded()
+        first = session.cache_key
+        session.cycle_key()
+        session.cycle_key()
+        self.assertGreater(time_left(f"links/{first}"), time_left(session.cache_key))
+        session.set_expiry(400 * DAY)
+        session.save()
+        self.assertGreater(time_left(f"links/{first}"), timedelta(days=400))
+        SessionStore(self.key).flush()
+        self.assertFalse(session.exists(session.session_key))
+
+    def test_a_new_key_remembers_that_earlier_links_expire_first(self):
+        session = self.loaded()
+        first = session.cache_key
+        session.set_expiry(DAY)
+        session.cycle_key()
+        session.set_expiry(2 * DAY)
+        session.cycle_key()
+        session.set_expiry(4 * DAY)
+        session.save()
+        self.assertGreater(time_left(f"links/{first}"), timedelta(days=4))
+
+    def test_an_ordinary_request_uses_only_its_own_key(self):
+        session = self.loaded()
+        session.cycle_key()
+        with mock.patch.object(Client, "get", autospec=True, side_effect=Client.get) as read:
+            request = SessionStore(session.session_key)
+            request["theme"] = "dark"
+            request.save()
+        own = f"django/:1:{session.cache_key}".encode()
+        self.assertEqual([call.args[2] for call in read.call_args_list], [own, own])
+
+    def test_no_key_or_value_reveals_a_session_key(self):
+        session = self.loaded()
+        session.cycle_key()
+        keys = [self.key, session.session_key]
+        self.assertEqual(SessionStore(session.cache_key).load(), {})
+        for step in (session.save, SessionStore(self.key).flush):
+            step()
+            with connect() as client:
+                stored = repr(list(client.bucket("django", codec=BYTES_CODEC).list("django/")))
+            self.assertIn("sha256/", stored)
+            self.assertEqual([key for key in keys if key in stored], [])
+
+    def test_an_unhashed_session_stays_valid_until_its_logout(self):
+        self.setUp(DjangoStore)
+        session = self.loaded()
+        session["theme"] = "dark"
+        session.save()
+        self.assertEqual(self.loaded(DjangoStore)["theme"], "dark")
+        session.cycle_key()
+        self.assertEqual(SessionStore(session.session_key)["theme"], "dark")
+        self.assertFalse(DjangoStore().exists(session.session_key))
+        SessionStore(self.key).flush()
+        self.assertFalse(session.exists(session.session_key))
+
+    @override_settings(KINDRED_SESSION_HASH_IDS=False)
+    def test_without_hashing_it_shares_the_keys_of_release_0_8(self):
+        prefix = SessionStore.cache_key_prefix
+        self.setUp()
+        ours, late, theirs = self.loaded(), self.loaded(), DjangoStore()
+        ours.cycle_key()
+        self.assertIn(SESSION_KEY, DjangoStore(ours.session_key))
+        self.assertEqual(cache.get(f"successors/{prefix}{self.key}"), {ours.session_key})
+
+        theirs.create()
+        cache.set(f"successors/{prefix}{ours.session_key}", {theirs.session_key})
+        cache.set(f"logout/{prefix}{theirs.session_key}", True)
+        self.assertRaises(SessionInterrupted, late.cycle_key)
+        self.assertFalse(theirs.exists(theirs.session_key))
+        self.assertTrue(cache.get(f"logout/{prefix}{ours.session_key}"))
 
     def test_a_new_key_keeps_the_changes_of_a_concurrent_request(self):
         login, other = self.loaded(), self.loaded()

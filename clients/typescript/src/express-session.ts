@@ -17,12 +17,15 @@ import {
   attributesOf,
   changedNames,
   changeSession,
+  linksUntilMsOf,
   mergeSessions,
   replaceSession,
-  withoutChanges,
+  withLinksUntil,
 } from './session-attributes.ts';
 import { cookieOf, hasSameLifetime, isOutdated, type StoredCookie } from './session-cookie.ts';
-import { isSuccessorsKey, SessionSuccessors } from './session-successors.ts';
+import { isOutOfSpace, linksUntilMsFor, outlivesLinks, SessionLinks, ttlMsMax } from './session-links.ts';
+import { hashed, isHashed } from './session-names.ts';
+import { successorsSuffix } from './session-successors.ts';
 import { deletion, type UpdateFunction, type UpdateOptions } from './update.ts';
 import { fromMajority } from './update-levels.ts';
 import type { Value } from './value.ts';
@@ -39,11 +42,25 @@ export interface KindredStoreOptions {
   readonly prefix?: string | undefined;
   /** How long to keep an unused session whose cookie has no expiration time, in milliseconds. Default: one day. */
   readonly ttlMs?: number | undefined;
+  /**
+   * Whether the key of a new session has a hash of its ID. Turn this off only while some of the application's servers run release
+   * 0.8.0, which can't find such a session. The store reads both kinds of keys either way. Default: true.
+   */
+  readonly hashIds?: boolean | undefined;
 }
 
 type Callback<Result> = (error: unknown, result?: Result) => void;
 type Request = Parameters<Store['regenerate']>[0];
 type Generate = (request: Request) => void;
+
+/** Where a session is stored. */
+interface Place {
+  readonly id: string;
+  /** The key without the prefix. */
+  readonly name: string;
+  /** When the links from the session's earlier IDs expire, if it has any. */
+  linksUntilMs?: number | undefined;
+}
 
 /** What a request knows about a stored session. */
 interface Loaded {
@@ -58,14 +75,17 @@ interface Loaded {
 
 /**
  * Stores each session as a JSON value that expires with its cookie. A request saves only the top-level attributes that it changed, so
- * concurrent requests keep each other's changes. A request that loaded a session can't restore it after it is destroyed. Saving and
- * then regenerating a session counts as destroying it and starting an unrelated one, because that is how Passport logs a user out.
+ * concurrent requests keep each other's changes. A request that loaded a session can't restore it after it is destroyed. Destroying a
+ * session also ends those that `regenerate` has replaced it with. Saving and then regenerating a session ends all of them but the new
+ * one, because that is how Passport logs a user out.
  */
 export class KindredStore extends Store {
   readonly #client: Client;
   readonly #bucket: string;
   readonly #prefix: string;
   readonly #ttlMs: number;
+  readonly #hashIds: boolean;
+  readonly #places = new WeakMap<object, Place>();
   /** The sessions that are known to have been stored. Saving one of them must not re-create it after it has been destroyed. */
   readonly #loaded = new WeakMap<object, Loaded>();
   readonly #lastSaves = new WeakMap<SessionData, Promise<void>>();
@@ -75,18 +95,27 @@ export class KindredStore extends Store {
   readonly #saved = new WeakSet<object>();
   /** For a generated session, the ID that its request had before. That ID may have successors. */
   readonly #previousIds = new WeakMap<object, string>();
-  readonly #successors = new SessionSuccessors((...args) => this.#updateWithRetries(...args));
+  /** For a session whose `regenerate` has failed, the error. A logout might not find that session, so it must not be saved. */
+  readonly #failures = new WeakMap<object, unknown>();
+  readonly #links = new SessionLinks(
+    (...args) => this.#updateWithRetries(...args),
+    (name) => this.#delete(name),
+  );
   #generate: Generate | undefined;
   #isBucketChecked = false;
 
   /** Starts checking the bucket, and emits a process warning if it is a last-write-wins bucket. */
   constructor(options: KindredStoreOptions) {
     super();
-    checkAdapterOptions(options, ['ttlMs']);
+    checkAdapterOptions(options, ['ttlMs', 'hashIds']);
     const { client, bucket = 'default', prefix = 'session/', ttlMs = 24 * 60 * 60 * 1000 } = options;
     if (!(Number.isFinite(ttlMs) && ttlMs > 0)) {
       throw new InvalidArgument('ttlMs', 'must be a positive number of milliseconds').toError(false);
     }
+    const { hashIds = true } = options;
+    if (typeof hashIds !== 'boolean')
+      throw new InvalidArgument('hashIds', 'must be a boolean').toError(false);
+    this.#hashIds = hashIds;
     this.#client = client;
     this.#bucket = bucket;
     this.#prefix = prefix;
@@ -104,15 +133,21 @@ export class KindredStore extends Store {
 
   override createSession(...args: Parameters<Store['createSession']>): Session & SessionData {
     const session = super.createSession(...args);
+    const place = this.#places.get(args[1]);
+    if (place !== undefined) this.#places.set(session, place);
     return this.#track(session.id, session, this.#loaded.get(args[1])?.context);
   }
 
   override get(id: string, callback: Callback<SessionData | null>): void {
     finish(callback, async () => {
+      // A key must not work as an ID.
+      if (isHashed(id)) return null;
       await this.#turn(id);
-      const found = await this.#read(id);
+      const { place, found } = await this.#find(id);
       const session = sessionOf(found);
-      return session === undefined ? null : this.#track(id, session, found.context);
+      if (session === undefined) return null;
+      this.#places.set(session, place);
+      return this.#track(id, session, found.context);
     });
   }
 
@@ -139,39 +174,47 @@ export class KindredStore extends Store {
     this.#generate?.(request);
     const { sessionID: id, session } = request;
     finish(callback, async () => {
-      if (this.#saved.has(old))
-        await this.#inOrder(oldId, () => this.#logOut(oldId, this.#previousIds.get(old)));
-      else if (this.#loaded.has(old) && id !== oldId) await this.#replace(oldId, id, session as SessionData);
-      else await this.#delete(oldId);
+      try {
+        if (id !== oldId && this.#saved.has(old))
+          await this.#inOrder(oldId, () => this.#restart(old, session));
+        else if (id !== oldId && this.#loaded.has(old)) await this.#replace(old, session);
+        else await this.#delete((await this.#placeOf(oldId, old)).name);
+      } catch (error) {
+        this.#failures.set(session, error);
+        throw error;
+      }
     });
   }
 
   override touch(id: string, session: SessionData, callback?: Callback<void>): void {
     finish(callback, async () => {
-      const ttlMs = await this.#ttlMsToWrite(id, session, session.cookie, this.#ttlMsOf(session));
+      const place = await this.#placeOf(id, session);
+      const ttlMs = await this.#ttlMsToWrite(place, session, session.cookie, this.#ttlMsOf(session));
       if (ttlMs === undefined) return;
-      if (ttlMs <= 0) return await this.#logOut(id);
+      if (ttlMs <= 0) return await this.#links.logOut([id]);
+      await this.#keepLinks(place, ttlMs);
       const known = this.#loaded.get(session);
       const loaded = known?.id === id ? known : undefined;
-      if (await this.#tryTouch(id, ttlMs, loaded?.context)) return;
-      const found = await this.#read(id);
+      const { name } = place;
+      if (await this.#tryTouch(name, ttlMs, loaded?.context)) return;
+      const found = await this.#read(name);
       const changedTtlMs = this.#changedTtlMs(loaded, sessionOf(found));
-      if (await this.#tryTouch(id, changedTtlMs ?? ttlMs, found.context)) return;
-      await this.#inOrder(id, () => this.#rewrite(id, loaded, ttlMs, (current) => current ?? deletion));
+      if (await this.#tryTouch(name, changedTtlMs ?? ttlMs, found.context)) return;
+      await this.#inOrder(id, () => this.#rewrite(name, loaded, ttlMs, (current) => current ?? deletion));
     });
   }
 
   override destroy(id: string, callback?: Callback<void>): void {
-    finish(callback, () => this.#inOrder(id, () => this.#logOut(id)));
+    finish(callback, () => this.#inOrder(id, () => this.#links.logOut([id])));
   }
 
-  /** Returns all sessions by ID. This scans the bucket. */
+  /** Returns all sessions by the hash of their ID, which `destroy`, `set` and `touch` accept, but `get` doesn't. This scans the bucket. */
   override all(callback: Callback<Record<string, SessionData>>): void {
     finish(callback, async () => {
       const sessions = new Map<string, SessionData>();
       const rows = this.#client.scanValues(this.#bucket, { ...everyVersion, prefix: this.#prefix });
       for await (const { text, state } of rows) {
-        const session = isSuccessorsKey(text) ? undefined : sessionOf(state);
+        const session = text.endsWith(successorsSuffix) ? undefined : sessionOf(state);
         if (session !== undefined) sessions.set(text.slice(this.#prefix.length), session);
       }
       return Object.fromEntries(sessions);
@@ -185,7 +228,7 @@ export class KindredStore extends Store {
       // `client.count` would include destroyed sessions that still have a sibling.
       const options = { ...everyVersion, omitData: true, prefix: this.#prefix };
       for await (const { text, state } of this.#client.scanValues(this.#bucket, options)) {
-        if (!isSuccessorsKey(text) && unexpiredVersions(state).length > 0) count += 1;
+        if (!text.endsWith(successorsSuffix) && unexpiredVersions(state).length > 0) count += 1;
       }
       return count;
     });
@@ -195,22 +238,43 @@ export class KindredStore extends Store {
   override clear(callback?: Callback<void>): void {
     finish(callback, async () => {
       // A range deletion would skip the sessions that requests touch while it runs.
-      let ids: string[] = [];
-      const destroyAll = (): Promise<unknown> => Promise.all(ids.map((id) => this.#delete(id)));
+      let names: string[] = [];
+      const destroyAll = (): Promise<unknown> => Promise.all(names.map((name) => this.#delete(name)));
       for await (const { text } of this.#client.scan(this.#bucket, { prefix: this.#prefix })) {
-        if (ids.push(text.slice(this.#prefix.length)) < concurrencyMax) continue;
+        if (names.push(text.slice(this.#prefix.length)) < concurrencyMax) continue;
         await destroyAll();
-        ids = [];
+        names = [];
       }
       await destroyAll();
     });
   }
 
   /** Reads a majority, because a weaker default level could miss a logout. */
-  async #read(id: string): Promise<GetResult> {
+  async #read(name: string): Promise<GetResult> {
     const get = (level: GetOptions): Promise<GetResult> =>
-      this.#client.get(this.#bucket, this.#prefix + id, { ...everyVersion, fallback: [], ...level });
+      this.#client.get(this.#bucket, this.#prefix + name, { ...everyVersion, fallback: [], ...level });
     return await fromMajority(await get({}), (consistency) => get({ consistency }));
+  }
+
+  /** Looks for a session under its hashed name, and then under its ID. */
+  async #find(id: string): Promise<{ readonly place: Place; readonly found: GetResult }> {
+    let found!: GetResult;
+    for (const name of new Set([hashed(id), id])) {
+      found = await this.#read(name);
+      const value = unexpiredVersions(found).at(-1)?.value;
+      if (value !== undefined) return { place: { id, name, linksUntilMs: linksUntilMsOf(value) }, found };
+    }
+    return { place: this.#newPlace(id), found };
+  }
+
+  #newPlace(id: string): Place {
+    return { id, name: this.#hashIds ? hashed(id) : id };
+  }
+
+  /** A request's session has a known place. Only a program that calls the store itself causes a read. */
+  async #placeOf(id: string, session: object): Promise<Place> {
+    const place = this.#places.get(session);
+    return place?.id === id ? place : (await this.#find(id)).place;
   }
 
   #track<Data extends SessionData>(id: string, session: Data, context: Context | undefined): Data {
@@ -222,40 +286,63 @@ export class KindredStore extends Store {
   #generateSession(request: Request, generate: Generate): void {
     const previousId = request.sessionID;
     generate.call(this, request);
-    if (!previousId) return;
     const { session } = request;
+    this.#places.set(session, this.#newPlace(session.id));
+    if (!previousId) return;
     this.#previousIds.set(session, previousId);
     const destroyOwn = promisify(session.destroy.bind(session));
     const destroy = (callback?: Callback<void>): Session => {
       finish(callback, async () => {
-        await Promise.all([destroyOwn(), this.#logOut(previousId)]);
+        await Promise.all([destroyOwn(), this.#links.logOut([previousId])]);
       });
       return session;
     };
     Object.defineProperty(session, 'destroy', { configurable: true, writable: true, value: destroy });
   }
 
-  async #replace(oldId: string, id: string, session: SessionData): Promise<void> {
-    // Store the new session now, because a logout can't delete it before it exists.
-    await this.#saveInOrder(id, session);
-    await this.#successors.add(oldId, id);
-    if (await this.#delete(oldId)) return;
-    // Another request may have replaced the session without logging out, as when a login form is submitted twice.
-    const { ids, hasLogout } = await this.#successors.read(oldId);
-    if (hasLogout || ids.every((one) => one === id)) await this.#logOut(oldId);
+  async #replace(old: Session, session: Session & Partial<SessionData>): Promise<void> {
+    const { oldName, name } = await this.#storeSuccessor(old, session);
+    if ((await this.#delete(oldName)) || (await this.#links.wasReplaced(oldName, name))) return;
+    await this.#delete(name);
   }
 
-  /** Deletes sessions along with their successors. */
-  async #logOut(...ids: (string | undefined)[]): Promise<void> {
-    const pending = new Set(ids.filter((id) => id !== undefined));
-    for (const id of pending) {
-      await this.#delete(id);
-      await this.#successors.addLogout(id).catch((error: unknown) => {
-        // Without space, a concurrent request can't store a successor either.
-        if (!isOutOfSpace(error)) throw error;
-      });
-      for (const successor of (await this.#successors.read(id)).ids) pending.add(successor);
+  /** Handles `save` followed by `regenerate`. That may be a logout, or a change of the ID that another request's logout must end. */
+  async #restart(old: Session, session: Session & Partial<SessionData>): Promise<void> {
+    let spared: string | undefined;
+    try {
+      const { oldName, name } = await this.#storeSuccessor(old, session);
+      if ((await this.#delete(oldName)) || !this.#loaded.has(old)) spared = name;
+    } catch (error) {
+      if (!isOutOfSpace(error)) throw error;
+      // A logout must work in a full bucket, so only a save of the new session fails.
+      this.#failures.set(session, error);
     }
+    const ids = [old.id, this.#previousIds.get(old)].filter((id) => id !== undefined);
+    await this.#links.logOut(ids, spared);
+  }
+
+  async #storeSuccessor(
+    old: Session,
+    session: Session & Partial<SessionData>,
+  ): Promise<{ readonly oldName: string; readonly name: string }> {
+    const data = session as SessionData;
+    const [from, to] = [await this.#placeOf(old.id, old), await this.#placeOf(session.id, session)];
+    const untilMs = linksUntilMsFor(this.#ttlMsOf(data));
+    await this.#links.add(from.name, to.name, untilMs);
+    to.linksUntilMs = Math.min(untilMs, from.linksUntilMs ?? untilMs);
+    // Store the new session now, because a logout can't delete it before it exists.
+    await this.#saveInOrder(session.id, data);
+    return { oldName: from.name, name: to.name };
+  }
+
+  /** Renews the links from a session's earlier IDs, if they would expire before the session does. */
+  async #keepLinks(place: Place, ttlMs: number): Promise<void> {
+    if (place.linksUntilMs === undefined || !outlivesLinks(ttlMs, place.linksUntilMs)) return;
+    const untilMs = linksUntilMsFor(ttlMs);
+    await this.#links.renew(place.name, untilMs);
+    const record: UpdateFunction = (current) => current && withLinksUntil(current, untilMs);
+    await this.#updateWithRetries(place.name, record, { resolver, keepExpiry: true });
+    place.linksUntilMs = untilMs;
   }
 
   #saveInOrder(id: string, session: SessionData): Promise<void> {
@@ -288,36 +375,32 @@ export class KindredStore extends Store {
   }
 
   async #save(id: string, session: SessionData, attributes: Attributes, leftMs: number): Promise<void> {
-    const ttlMs = await this.#ttlMsToWrite(id, session, cookieOf(attributes), leftMs);
+    if (this.#failures.has(session)) throw this.#failures.get(session);
+    const place = await this.#placeOf(id, session);
+    const ttlMs = await this.#ttlMsToWrite(place, session, cookieOf(attributes), leftMs);
     if (ttlMs === undefined) return;
-    if (!(ttlMs > 0)) return await this.#logOut(id);
+    if (!(ttlMs > 0)) return await this.#links.logOut([id]);
+    await this.#keepLinks(place, ttlMs);
+    const { name, linksUntilMs } = place;
     const loaded = this.#loaded.get(session);
-    if (loaded?.id === id) return await this.#saveChanges(loaded, attributes, ttlMs);
+    if (loaded?.id === id) return await this.#saveChanges(name, loaded, attributes, ttlMs);
     const create: UpdateFunction = async (current) => {
       await this.#checkBucket();
-      return replaceSession(current, attributes);
+      return replaceSession(current, attributes, linksUntilMs);
     };
-    await this.#client.update(this.#bucket, this.#prefix + id, create, { resolver, ...expiryAfter(ttlMs) });
+    await this.#client.update(this.#bucket, this.#prefix + name, create, { resolver, ...expiryAfter(ttlMs) });
     // A request can save its new session again, whereas a program may reuse a plain object to create a session again.
     if (session instanceof Session) this.#loaded.set(session, { id, attributes, unsaved: new Set() });
   }
 
-  async #saveChanges(loaded: Loaded, attributes: Attributes, ttlMs: number): Promise<void> {
-    for (const name of changedNames(loaded.attributes, attributes)) loaded.unsaved.add(name);
+  async #saveChanges(name: string, loaded: Loaded, attributes: Attributes, ttlMs: number): Promise<void> {
+    for (const attribute of changedNames(loaded.attributes, attributes)) loaded.unsaved.add(attribute);
     loaded.attributes = attributes;
-    const names = [...loaded.unsaved];
-    const save = (shrink: (value: Value) => Value): Promise<void> =>
-      this.#rewrite(loaded.id, loaded, ttlMs, async (current) => {
-        await this.#checkBucket();
-        return current && shrink(changeSession(current, attributes, names));
-      });
-    try {
-      await save((value) => value);
-    } catch (error) {
-      if (!isOutOfSpace(error)) throw error;
-      // A full bucket accepts a value that doesn't grow. Passport's logout removes the user, but listing that change can take more space.
-      await save(withoutChanges);
-    }
+    const unsaved = [...loaded.unsaved];
+    await this.#rewrite(name, loaded, ttlMs, async (current) => {
+      await this.#checkBucket();
+      return current && changeSession(current, attributes, unsaved);
+    });
     loaded.unsaved.clear();
   }
 
@@ -326,7 +409,7 @@ export class KindredStore extends Store {
    * down while other requests extend the session, so it must not shorten the TTL. Returns undefined if that session has ended.
    */
   async #ttlMsToWrite(
-    id: string,
+    { id, name }: Place,
     session: SessionData,
     cookie: StoredCookie | undefined,
     leftMs: number,
@@ -334,13 +417,13 @@ export class KindredStore extends Store {
     const loaded = this.#loaded.get(session);
     if (!(session instanceof Session && loaded?.id === id && cookie)) return leftMs;
     if (!isOutdated(cookie, leftMs) || !hasSameLifetime(cookieOf(loaded.attributes), cookie)) return leftMs;
-    const stored = sessionOf(await this.#read(id));
+    const stored = sessionOf(await this.#read(name));
     return stored && Math.max(leftMs, this.#ttlMsOf(stored));
   }
 
   /** An update needs its TTL before it reads the session, so it starts over if another request has changed the cookie's lifetime. */
   async #rewrite(
-    id: string,
+    name: string,
     loaded: Loaded | undefined,
     ownTtlMs: number,
     change: (current: Value | undefined) => Promise<Value | undefined> | Value | typeof deletion,
@@ -354,7 +437,7 @@ export class KindredStore extends Store {
     };
     do {
       ttlMs = neededMs;
-      await this.#updateWithRetries(id, changeIfTtlFits, { resolver, ...expiryAfter(ttlMs) });
+      await this.#updateWithRetries(name, changeIfTtlFits, { resolver, ...expiryAfter(ttlMs) });
     } while (neededMs !== ttlMs);
   }
 
@@ -367,9 +450,9 @@ export class KindredStore extends Store {
   }
 
   /** Returns false if the session has siblings, or has been written since the context. */
-  async #tryTouch(id: string, ttlMs: number, context: Context | undefined): Promise<boolean> {
+  async #tryTouch(name: string, ttlMs: number, context: Context | undefined): Promise<boolean> {
     try {
-      await this.#client.touch(this.#bucket, this.#prefix + id, { ...expiryAfter(ttlMs), context });
+      await this.#client.touch(this.#bucket, this.#prefix + name, { ...expiryAfter(ttlMs), context });
       return true;
     } catch (error) {
       if (wasOvertaken(error)) return false;
@@ -405,19 +488,20 @@ export class KindredStore extends Store {
   }
 
   /** Returns true if the session existed. */
-  async #delete(id: string): Promise<boolean> {
+  async #delete(name: string): Promise<boolean> {
     let existed = false;
     const change: UpdateFunction = (current) => {
       existed ||= current !== undefined;
-      return deletion;
+      // A tombstone would reveal the ID.
+      return existed || isHashed(name) ? deletion : undefined;
     };
-    await this.#updateWithRetries(id, change, { resolver });
+    await this.#updateWithRetries(name, change, { resolver });
     return existed;
   }
 
   /** Runs a change that is safe to apply twice. Creating a session isn't, because it may have been destroyed in between. */
   async #updateWithRetries(
-    id: string,
+    name: string,
     change: UpdateFunction,
     options: UpdateOptions,
   ): Promise<Value | undefined> {
@@ -428,7 +512,7 @@ export class KindredStore extends Store {
         return change(current);
       };
       try {
-        return (await this.#client.update(this.#bucket, this.#prefix + id, counted, options)).value;
+        return (await this.#client.update(this.#bucket, this.#prefix + name, counted, options)).value;
       } catch (error) {
         const racedUntilTimeout =
           reads > 1 && error instanceof KindredError && error.code === 'DEADLINE_EXCEEDED';
@@ -445,8 +529,6 @@ export class KindredStore extends Store {
 const concurrencyMax = 32;
 const attemptsMax = 10;
 const queueMsMax = 5000;
-/** The server rejects a TTL of more than 100 years. */
-const ttlMsMax = 100 * 365 * 24 * 60 * 60 * 1000;
 const wrongBucket =
   'is a last-write-wins bucket, which can lose a logout; use a bucket that keeps siblings or is linearizable';
 
@@ -456,10 +538,6 @@ function wasOvertaken(error: unknown): boolean {
   return (
     error instanceof KindredError && (error.reason === 'CONFLICT' || error.reason === 'REQUEST_FORGOTTEN')
   );
-}
-
-function isOutOfSpace(error: unknown): boolean {
-  return error instanceof KindredError && (error.reason === 'TOO_LARGE' || error.reason === 'DISK_FULL');
 }
 
 function expiryAfter(ttlMs: number): { readonly ttlMs: number } {

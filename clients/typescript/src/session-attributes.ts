@@ -20,6 +20,8 @@ interface StoredSession {
   readonly changed: ReadonlyMap<string, number>;
   /** The other attributes last changed in this generation or earlier. */
   readonly since: number;
+  /** When the links from the session's earlier IDs expire, if it has any. */
+  readonly linksUntilMs: number | undefined;
 }
 
 /** The metadata of a value is limited to 4 KiB. */
@@ -38,10 +40,18 @@ export function changedNames(before: Attributes, after: Attributes): string[] {
   );
 }
 
-/** Returns a value that replaces the whole session. */
-export function replaceSession(current: Value | undefined, attributes: Attributes): Value {
+/**
+ * Returns a value that replaces the whole session. It lists every attribute as changed, so that a later removal needs no more space.
+ * Passport's logout is such a removal, and must work in a full bucket.
+ */
+export function replaceSession(
+  current: Value | undefined,
+  attributes: Attributes,
+  linksUntilMs: number | undefined,
+): Value {
   const generation = generationOf(current) + 1;
-  return encode({ attributes, generation, changed: new Map(), since: generation });
+  const changed = new Map([...attributes.keys()].map((name) => [name, generation]));
+  return encode({ attributes, generation, changed, since: generation, linksUntilMs });
 }
 
 /** Returns a value that takes the named attributes from `source`, and keeps the others. */
@@ -54,13 +64,16 @@ export function changeSession(current: Value, source: Attributes, names: readonl
     copy(name, source, attributes);
     changed.set(name, generation);
   }
-  return encode({ attributes, generation, changed, since: stored.since });
+  return encode({ ...stored, attributes, generation, changed });
 }
 
-/** Returns the same session without its list of changes, which makes it smaller. */
-export function withoutChanges(value: Value): Value {
-  const stored = decode(value);
-  return encode({ ...stored, changed: new Map(), since: stored.generation });
+export function linksUntilMsOf(value: Value | undefined): number | undefined {
+  const text = value?.metadata['links-until'];
+  return text === undefined ? undefined : Number(text);
+}
+
+export function withLinksUntil(value: Value, linksUntilMs: number): Value {
+  return encode({ ...decode(value), linksUntilMs });
 }
 
 /** Keeps the latest change of each attribute. If two changes have the same generation, the one in `later` wins. */
@@ -75,7 +88,10 @@ export function mergeSessions(earlier: Value, later: Value): Value {
     copy(name, winner.changed, changed);
   }
   const generation = Math.max(first.generation, second.generation);
-  return encode({ attributes, generation, changed, since: Math.max(first.since, second.since) });
+  const since = Math.max(first.since, second.since);
+  // The links last at least as long as either sibling says.
+  const linksUntilMs = second.linksUntilMs ?? first.linksUntilMs;
+  return encode({ attributes, generation, changed, since, linksUntilMs });
 }
 
 /** A known change wins over an attribute that only may have changed in the same generation. */
@@ -104,11 +120,12 @@ function decode(value: Value): StoredSession {
     generation,
     changed: new Map(JSON.parse(value.metadata['changed'] ?? '[]')),
     since: Number(value.metadata['since'] ?? generation),
+    linksUntilMs: linksUntilMsOf(value),
   };
 }
 
 /** Forgets the oldest changes if the metadata can't hold them all. */
-function encode({ attributes, generation, changed, since }: StoredSession): Value {
+function encode({ attributes, generation, changed, since, linksUntilMs }: StoredSession): Value {
   const newestFirst = [...changed].sort(([, a], [, b]) => b - a);
   let bytes = 0;
   const kept = newestFirst.filter((change) => {
@@ -119,6 +136,7 @@ function encode({ attributes, generation, changed, since }: StoredSession): Valu
     generation: String(generation),
     changed: JSON.stringify(kept),
     since: String(newestFirst[kept.length]?.[1] ?? since),
+    ...(linksUntilMs !== undefined && { 'links-until': String(linksUntilMs) }),
   };
   const members = [...attributes].map(([name, text]) => `${JSON.stringify(name)}:${text}`);
   return new Value(`{${members.join(',')}}`, { contentType: 'application/json', metadata });

@@ -1,5 +1,6 @@
 /** @module-tag slow */
 
+import { createHmac } from 'node:crypto';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { promisify } from 'node:util';
@@ -9,6 +10,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 
 import { runOrThrow } from '../../../tools/command.ts';
 import { KindredStore, type KindredStoreOptions } from '../src/express-session.ts';
 import { ConflictError, KindredError, Value } from '../src/index.ts';
+import { hashed } from '../src/session-names.ts';
 import type { TestServer } from '../src/test-server.ts';
 import { startServer } from './support/test-server.ts';
 
@@ -58,6 +60,7 @@ async function startSite(options: Partial<KindredStoreOptions>, cookie: CookieOp
     .get('/renew', async (request, response) => {
       const { user } = request.session;
       if (request.query['pause'] === 'before') await pause();
+      if ('saves' in request.query) await promisify(request.session.save.bind(request.session))();
       await promisify(request.session.regenerate.bind(request.session))();
       if (request.query['pause'] === 'after') await pause();
       response.send(Object.assign(request.session, { user }).id);
@@ -103,12 +106,19 @@ async function startSite(options: Partial<KindredStoreOptions>, cookie: CookieOp
     origin,
     errors,
     logIn,
+    visit: async (path: string, cookie: string) =>
+      (await fetch(origin + path, { headers: { cookie } })).text(),
     get: promisify(store.get.bind(store)),
     set: promisify(store.set.bind(store)),
     all: promisify(store.all.bind(store)),
     length: promisify(store.length.bind(store)),
     clear: promisify(store.clear.bind(store)),
   };
+}
+
+function cookieOf(id: string): string {
+  const signature = createHmac('sha256', 'test').update(id).digest('base64').replace(/=+$/, '');
+  return `connect.sid=${encodeURIComponent(`s:${id}.${signature}`)}`;
 }
 
 function sessionData(user: string, expires?: Date): SessionData {
@@ -145,6 +155,9 @@ describe.each(['default', 'linearizable'])('in the bucket %s', (bucket) => {
       ['after the logout', '/renew?pause=before', logout],
       ['before the logout arrives', '/renew?pause=after', logout],
       ['after the logout has loaded it', `${logout}?waits`, '/renew'],
+      ['after a save and the logout', '/renew?saves&pause=before', logout],
+      ['after a save, before the logout arrives', '/renew?saves&pause=after', logout],
+      ['after a save, when the logout has loaded it', `${logout}?waits`, '/renew?saves'],
     ])('%s', async (_, slowPath, path) => {
       const { logIn, slow, all } = await startSite({ bucket });
       const ann = await logIn('ann');
@@ -179,6 +192,108 @@ describe.each(['default', 'linearizable'])('in the bucket %s', (bucket) => {
     expect([await ann('/user'), await length()]).toEqual(['nobody', 2]);
     await ann('/login/eve');
     for (const id of ids) expect((await get(id))?.user).toBe('ann');
+  });
+
+  test.each(['before', 'after'])(
+    'a logout with a new ID ends a concurrent request that pauses %s it regenerates the old one',
+    async (pause) => {
+      const { logIn, slow, get, store } = await startSite({ bucket });
+      const ann = await logIn('ann');
+      const slower = ann('/renew?pause=before');
+      await slow.entered.promise;
+      const first = await ann('/renew');
+      if (pause === 'after') await Promise.all([slow.released.resolve(), slower]);
+      await promisify(store.destroy.bind(store))(first);
+      slow.released.resolve();
+      expect(await get(await slower)).toBeNull();
+    },
+  );
+
+  test.each(['/renew', '/renew?saves'])(
+    'after %s, the first ID can log out for as long as a successor lives',
+    async (path) => {
+      const { logIn, get, visit } = await startSite({ bucket });
+      const ann = await logIn('ann');
+      const second = await ann(path);
+      const third = await visit(path, cookieOf(second));
+      await visit('/remember/1000', cookieOf(third));
+      await server.advanceClock(900 * hourMs);
+      expect([await ann('/user'), (await get(third))?.user]).toEqual(['nobody', 'remembered']);
+      await ann('/logout');
+      expect(await get(third)).toBeNull();
+    },
+  );
+
+  test('a touch renews the links only if the session would outlive them', async () => {
+    const { logIn, get, store, prefix, visit } = await startSite({ bucket });
+    const ann = await logIn('ann');
+    const id = await ann('/renew');
+    using reads = vi.spyOn(server.client, 'get');
+    using updates = vi.spyOn(server.client, 'update');
+    await visit('/user', cookieOf(id));
+    expect([reads.mock.calls.map(([, key]) => key), updates.mock.calls]).toEqual([[prefix + hashed(id)], []]);
+    const touch = () =>
+      promisify(store.touch.bind(store))(id, sessionData('ann', new Date(Date.now() + 1_000 * hourMs)));
+    await touch();
+    updates.mockClear();
+    await touch();
+    expect(updates).not.toHaveBeenCalled();
+    await server.advanceClock(900 * hourMs);
+    expect(await get(id)).not.toBeNull();
+    await ann('/logout');
+    expect(await get(id)).toBeNull();
+  });
+
+  test('writes no ID to a key or a value, and a key gives no access', async () => {
+    const { logIn, get, all, store, visit, length } = await startSite({ bucket });
+    const written: string[] = [];
+    const update = server.client.update.bind(server.client);
+    using _ = vi.spyOn(server.client, 'update').mockImplementation((name, key, change, options) => {
+      const record = async (current: Value | undefined) => {
+        const next = await change(current);
+        if (next !== undefined) written.push(String(key));
+        if (next instanceof Value) written.push(next.text(), JSON.stringify(next.metadata));
+        return next;
+      };
+      return update(name, key, record, options);
+    });
+    const ann = await logIn('ann');
+    const ids = [await ann('/id'), await ann('/renew')];
+    ids.push(await visit('/renew?saves', cookieOf(ids[1] as string)));
+    const [name = ''] = Object.keys((await all()) ?? {});
+    expect([await get(name), await visit('/user', cookieOf(name))]).toEqual([null, 'nobody']);
+    await promisify(store.destroy.bind(store))(name);
+    expect(await length()).toBe(0);
+    await ann('/logout');
+    expect(written.join()).toContain(name);
+    expect(ids.filter((id) => written.join().includes(id))).toEqual([]);
+  });
+
+  test('an unhashed session stays valid and unhashed until its ID changes', async () => {
+    const before = await startSite({ bucket, hashIds: false });
+    const { prefix } = before;
+    const { visit, get } = await startSite({ bucket, prefix });
+    const stateOf = async (key: string) => (await server.client.get(bucket, prefix + key)).state;
+    const old = await (await before.logIn('ann'))('/id');
+    await visit('/login/anna', cookieOf(old));
+    expect([await stateOf(old), await stateOf(hashed(old))]).toEqual(['found', 'absent']);
+    const id = await visit('/renew', cookieOf(old));
+    expect([await stateOf(id), (await before.get(id))?.user]).toEqual(['absent', 'anna']);
+    await visit('/logout', cookieOf(old));
+    expect(await get(id)).toBeNull();
+  });
+
+  test('shares the lists of successors with release 0.8.0', async () => {
+    const { logIn, get, set, prefix } = await startSite({ bucket, hashIds: false });
+    const ann = await logIn('ann');
+    const list = `${prefix}${await ann('/id')}/kindred-successors`;
+    const ours = await ann('/renew');
+    await set('theirs', sessionData('ann'));
+    await server.client.update(bucket, list, (items) => Value.json([...(items?.json<[]>() ?? []), 'theirs']));
+    await ann('/logout');
+    expect([await get(ours), await get('theirs')]).toEqual([null, null]);
+    const { value } = await server.client.update(bucket, list, () => undefined);
+    expect(value?.json()).toEqual([ours, 'theirs', null]);
   });
 
   test.each([
@@ -293,7 +408,8 @@ describe.each(['default', 'linearizable'])('in the bucket %s', (bucket) => {
   test("an expired session doesn't load, even if the server still has it", async () => {
     const { logIn, all, length } = await startSite({ bucket });
     const ann = await logIn('ann');
-    using _ = vi.spyOn(Date, 'now').mockReturnValue(Date.now() + 1_000 * hourMs);
+    // Other tests have advanced the server's clock.
+    using _ = vi.spyOn(Date, 'now').mockReturnValue(Date.now() + 100_000 * hourMs);
     expect([await ann('/user'), await all(), await length()]).toEqual(['nobody', {}, 0]);
   });
 
@@ -310,7 +426,7 @@ describe.each(['default', 'linearizable'])('in the bucket %s', (bucket) => {
     const users = Array.from({ length: 40 }, (_, place) => `user-${place}`);
     await Promise.all(users.map((user) => promisify(store.set.bind(store))(user, sessionData(user))));
     expect(await length()).toBe(40);
-    expect(await all()).toEqual(Object.fromEntries(users.map((user) => [user, sessionData(user)])));
+    expect(await all()).toEqual(Object.fromEntries(users.map((user) => [hashed(user), sessionData(user)])));
     await clear();
     expect(await all()).toEqual({});
     expect((await server.client.get(bucket, 'unrelated')).state).toBe('found');
@@ -350,20 +466,21 @@ describe('siblings', () => {
   async function loggedIn() {
     const site = await startSite({});
     const ann = await site.logIn('ann');
-    const key = site.prefix + (await ann('/id'));
+    const id = await ann('/id');
+    const key = site.prefix + hashed(id);
     const found = await server.client.get('default', key);
     if (found.state !== 'found') throw new Error(found.state);
     const touchConcurrently = (ttlMs: number) =>
       server.client.put('default', key, found.value, { context: found.context, ttlMs });
-    return { ...site, ann, key, touchConcurrently };
+    return { ...site, ann, id, key, touchConcurrently };
   }
 
   test('a logout wins over a later concurrent touch', async () => {
-    const { ann, key, touchConcurrently, store, prefix, all, length } = await loggedIn();
+    const { ann, key, touchConcurrently, store, id, all, length } = await loggedIn();
     await ann('/logout');
     expect((await touchConcurrently(hourMs)).versionsHeld).toBe(2);
     expect([await ann('/user'), await all(), await length()]).toEqual(['nobody', {}, 0]);
-    await promisify(store.touch.bind(store))(key.slice(prefix.length), sessionData('ann'));
+    await promisify(store.touch.bind(store))(id, sessionData('ann'));
     expect((await server.client.get('default', key)).state).toBe('absent');
   });
 
@@ -410,21 +527,20 @@ describe('siblings', () => {
     ['/login/anna', '/theme', undefined],
     ['/theme', '/login/anna', undefined],
   ])('%s and then %s both keep their change', async (first, second, theme) => {
-    const { ann, key, prefix, get } = await loggedIn();
+    const { ann, key, id, get } = await loggedIn();
     await ann('/theme/light');
     await race(key, [
       await savedElsewhere(key, () => ann(first)),
       await savedElsewhere(key, () => ann(second)),
     ]);
-    const merged = await get(key.slice(prefix.length));
+    const merged = await get(id);
     expect([merged?.user, merged?.theme]).toEqual(['anna', theme]);
     expect(await ann('/user')).toBe('anna');
     expect((await stored(key)).json<SessionData>().theme).toBe(theme);
   });
 
   test('changes still merge after more attributes have changed than the metadata can list', async () => {
-    const { ann, key, prefix, get, set } = await loggedIn();
-    const id = key.slice(prefix.length);
+    const { ann, key, id, get, set } = await loggedIn();
     const many = Object.fromEntries(Array.from({ length: 500 }, (_, place) => [`attribute-${place}`, place]));
     const saveMany = async () => set(id, Object.assign((await get(id)) as SessionData, many));
     await race(key, [
@@ -451,7 +567,7 @@ describe('siblings', () => {
   test('the later of two concurrent saves wins', async () => {
     const { prefix, get } = await startSite({});
     const saves = ['ann', 'ben'].map((user) => Value.json(sessionData(user)));
-    await server.createSiblings('default', `${prefix}id`, ...saves);
+    await server.createSiblings('default', prefix + hashed('id'), ...saves);
     expect((await get('id'))?.user).toBe('ben');
   });
 });
@@ -474,7 +590,7 @@ test('a save outlasts updates that lose every race until their timeout', async (
   const { get, set, prefix } = await startSite({});
   await set('id', sessionData('ann'));
   const loaded = (await get('id')) as SessionData;
-  const { context } = await server.client.get('default', `${prefix}id`);
+  const { context } = await server.client.get('default', prefix + hashed('id'));
   const lost = new ConflictError('lost', { versions: [], context, outcome: 'NOT_APPLIED', attempts: 9 });
   using update = vi.spyOn(server.client, 'update');
   update.mockRejectedValueOnce(lost).mockImplementationOnce(async (_bucket, _key, change) => {
@@ -492,21 +608,30 @@ test.each(['SIBLINGS', 'LINEARIZABLE'] as const)(
   async (conflictPolicy) => {
     const bucket = `full-${conflictPolicy.toLowerCase()}`;
     await server.client.ensureBucket(bucket, { conflictPolicy });
-    const { logIn, set, errors, length } = await startSite({ bucket });
+    const { logIn, get, set, errors, length } = await startSite({ bucket });
     // Removing a short user ID frees less space than it takes to record the removal.
     const [ann, ben] = [await logIn('1'), await logIn('2')];
+    const [cy, di] = [await logIn('3'), await logIn('4')];
+    const renewed = await cy('/renew');
     for (const path of ['/theme/dark', '/theme']) await ann(path);
     const quota = ['access', 'quota', bucket, '--stored-bytes', '1', '--endpoint', server.endpoint];
     await runOrThrow(process.execPath, ['src/main.ts', ...quota]);
     let fillers = 0;
     const fill = (): Promise<unknown> => server.client.put(bucket, `filler-${++fillers}`, 'x').catch(String);
     await expect.poll(fill, { timeout: 60_000 }).toEqual(expect.stringContaining('quota'));
+    // The new session can't be stored, so the request must not appear to have kept its user.
+    await di('/renew?saves').catch(String);
+    await expect.poll(() => errors.splice(0).join()).toContain('quota');
+    // Recording this change takes more space than it frees, and merging without the record could lose it.
+    const session = Object.assign((await get(renewed)) as SessionData, { user: undefined, a: 1 });
+    await expect(set(renewed, session)).rejects.toThrow('quota');
     expect([
+      await cy('/logout'),
       await ann('/passport-logout'),
       await ben('/logout'),
       await ben('/logout'),
       await ben('/passport-logout'),
-    ]).toEqual(Array(4).fill('bye'));
+    ]).toEqual(Array(5).fill('bye'));
     expect([await length(), errors]).toEqual([0, []]);
     await expect(set('id', sessionData('eve'))).rejects.toThrow('quota');
   },
@@ -537,6 +662,7 @@ test.each([
   [{ client: 'kindred://a' }, 'client: must be a Client'],
   [{ ttl: 60 }, 'ttl: unknown option'],
   [{ ttlMs: '60' }, 'ttlMs: must be a positive number'],
+  [{ hashIds: 'no' }, 'hashIds: must be a boolean'],
   [{ prefix: '' }, 'prefix: must be a non-empty string'],
 ])('rejects the options %o', (options, message) => {
   expect(() => new KindredStore({ client: server.client, ...options } as never)).toThrow(message);

@@ -202,14 +202,14 @@ class KindredCache(BaseCache):
         self,
         key: Any,
         change: Callable[[Any], Any],
-        ttl: float | None,
+        ttl: Callable[[Any], float] | float | None,
         version: int | None = None,
         initial: Any = None,
     ) -> Any:
         """Changes a value atomically, and returns the new one. Without `ttl`, keeps its expiry.
 
         If `ttl` is 0, it deletes the key instead of storing the new value. The key must exist, unless there
-        is an `initial` value.
+        is an `initial` value. If `ttl` is a function, it receives the new value.
         """
         name, races = self._name(key, version), 0
         with self._client() as client, _locked(self._bucket_name, name):
@@ -224,8 +224,9 @@ class KindredCache(BaseCache):
                 if ttl == 0:
                     result = client.compare_and_delete(bucket, name, revision=revision)
                 else:
+                    seconds = ttl(value) if callable(ttl) else ttl
                     result = client.compare_and_set(
-                        bucket, name, stored, revision=revision, ttl=ttl, keep_expiry=ttl is None
+                        bucket, name, stored, revision=revision, ttl=seconds, keep_expiry=ttl is None
                     )
                 if result:
                     return value

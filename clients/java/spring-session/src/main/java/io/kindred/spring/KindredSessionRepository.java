@@ -15,17 +15,19 @@ import io.kindred.client.ValueCodec;
 import io.kindred.client.Version;
 import io.kindred.spring.StoredSession.Changes;
 import java.time.Duration;
-import java.time.Instant;
+import java.util.Collections;
 import java.util.Comparator;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.WeakHashMap;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.stream.Stream;
 import org.springframework.beans.factory.InitializingBean;
 import org.springframework.core.serializer.support.DeserializingConverter;
 import org.springframework.core.serializer.support.SerializingConverter;
@@ -59,11 +61,19 @@ public final class KindredSessionRepository
   /** The last pending update of each key. */
   private final Map<Key, CompletableFuture<Void>> pendingUpdates = new ConcurrentHashMap<>();
 
+  /**
+   * The replaced ID that a request arrived with, by the ID of the session that it has created
+   * instead. An entry lasts as long as the request holds that session.
+   */
+  private final Map<String, String> replacedIds = Collections.synchronizedMap(new WeakHashMap<>());
+
+  private final RequestSession.Storage storage = new SessionStorage();
   private final KindredClient client;
   private final String bucket;
   private String prefix = "spring-session/";
   private Duration timeout = MapSession.DEFAULT_MAX_INACTIVE_INTERVAL;
   private ValueCodec<Object> codec = javaSerialization();
+  private boolean hashIds = true;
   private volatile boolean isBucketChecked;
 
   /**
@@ -105,6 +115,17 @@ public final class KindredSessionRepository
   }
 
   /**
+   * Sets whether to store only hashes of new session IDs. The repository reads sessions of both
+   * kinds either way. Default: true.
+   *
+   * @param hashIds false only while some of the application's servers run release 0.8.0, which
+   *     can't find a session by its hash
+   */
+  public void setHashIds(boolean hashIds) {
+    this.hashIds = hashIds;
+  }
+
+  /**
    * Connects to the cluster and checks the bucket while the application starts. Otherwise, the
    * first request would spend its timeout on loading and starting gRPC.
    *
@@ -113,7 +134,7 @@ public final class KindredSessionRepository
   @Override
   public void afterPropertiesSet() {
     try {
-      checkBucket(keyOf(SessionIds.create()).orElseThrow());
+      checkBucket(storage.newKey(SessionIds.create()));
     } catch (KindredException e) {
       // The application may start before the cluster does. The first save repeats the check.
       System.getLogger(getClass().getName())
@@ -123,7 +144,7 @@ public final class KindredSessionRepository
 
   @Override
   public Session createSession() {
-    return new RequestSession(StoredSession.create(Instant.now(), timeout), true, codec);
+    return RequestSession.create(storage, timeout);
   }
 
   @Override
@@ -131,34 +152,78 @@ public final class KindredSessionRepository
     if (!(session instanceof RequestSession own)) {
       throw new IllegalArgumentException("the session must come from createSession or findById");
     }
-    own.save(this::write);
+    own.save();
   }
 
+  /**
+   * Returns the session, or null if it has ended. An ID that {@link Session#changeSessionId} has
+   * replaced gets an empty session, through which a logout can end the current one.
+   */
   @Override
   public Session findById(String id) {
-    // Unlike a get, an update reads all siblings at a quorum, whatever the client's defaults are.
-    return keyOf(id)
-        .flatMap(key -> client.update(key, current -> Update.keep(), MERGING).value())
-        .map(StoredSession::decode)
-        .filter(stored -> SessionIds.match(stored.id().value(), id))
-        .map(stored -> new RequestSession(stored, false, codec))
-        .filter(session -> !session.isExpired())
-        .orElse(null);
+    for (Key key : keysOf(id)) {
+      // Unlike a get, an update reads all siblings at a quorum, whatever the client's defaults are.
+      Optional<Value> value = client.update(key, current -> Update.keep(), MERGING).value();
+      if (value.isPresent()) {
+        StoredSession stored = StoredSession.decode(value.get());
+        Session session = RequestSession.loaded(storage, key, id, stored);
+        if (session.isExpired()) {
+          return null;
+        }
+        return SessionIds.match(stored.id().value(), id)
+            ? session
+            : RequestSession.replaced(storage, id, timeout);
+      }
+    }
+    return null;
   }
 
-  /** Deletes a session, even if a concurrent request has changed its ID. */
+  /** Deletes a session by its current ID or by any earlier one. */
   @Override
   public void deleteById(String id) {
-    keyOf(id).ifPresent(key -> update(key, current -> Update.delete(), MERGING));
+    delete(id);
+    Optional.ofNullable(replacedIds.get(id)).ifPresent(this::delete);
   }
 
-  private void write(Changes changes, boolean isNew) {
-    Key key = keyOf(changes.id()).orElseThrow();
-    checkBucket(key);
-    Optional<Duration> next =
-        changes.timeout().or(() -> Optional.of(changes.base().timeout().value()));
-    while (next.isPresent()) {
-      next = tryWrite(key, changes, isNew, next.get());
+  private void delete(String id) {
+    List<Key> keys = keysOf(id);
+    if (keys.isEmpty()) {
+      return;
+    }
+    update(keys.get(0), current -> Update.delete(), MERGING);
+    // A tombstone under the unhashed key would reveal the name.
+    update(keys.get(1), current -> current.isPresent() ? Update.delete() : Update.keep(), MERGING);
+  }
+
+  private final class SessionStorage implements RequestSession.Storage {
+    @Override
+    public ValueCodec<Object> codec() {
+      return codec;
+    }
+
+    @Override
+    public String storedForm(String id) {
+      return hashIds ? SessionIds.hash(id) : id;
+    }
+
+    @Override
+    public Key newKey(String id) {
+      return keysOf(id).get(hashIds ? 0 : 1);
+    }
+
+    @Override
+    public void write(Key key, Changes changes, boolean isNew) {
+      checkBucket(key);
+      Optional<Duration> next =
+          changes.timeout().or(() -> Optional.of(changes.base().timeout().value()));
+      while (next.isPresent()) {
+        next = tryWrite(key, changes, isNew, next.get());
+      }
+    }
+
+    @Override
+    public void link(String id, String oldId) {
+      replacedIds.put(id, oldId);
     }
   }
 
@@ -267,8 +332,15 @@ public final class KindredSessionRepository
             + " siblings or is linearizable");
   }
 
-  private Optional<Key> keyOf(String id) {
-    return SessionIds.nameOf(id).map(name -> Key.of(bucket, prefix + name));
+  /**
+   * Returns the hashed key and then the unhashed one, or none for a malformed ID. A session never
+   * changes its key, because moving it would race with a logout.
+   */
+  private List<Key> keysOf(String id) {
+    return SessionIds.nameOf(id).stream()
+        .flatMap(name -> Stream.of(SessionIds.hash(name), name))
+        .map(name -> Key.of(bucket, prefix + name))
+        .toList();
   }
 
   private static Optional<Value> resolve(List<Version> versions) {

@@ -1,6 +1,7 @@
 package io.kindred.spring;
 
 import io.kindred.client.Bytes;
+import io.kindred.client.Key;
 import io.kindred.client.Value;
 import io.kindred.client.ValueCodec;
 import io.kindred.spring.StoredSession.Changes;
@@ -11,7 +12,6 @@ import java.util.HashSet;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
-import java.util.function.BiConsumer;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.springframework.session.Session;
@@ -19,48 +19,95 @@ import org.springframework.session.Session;
 /** One request's copy of a session, which records what the request changes. */
 final class RequestSession implements Session {
 
-  private final ValueCodec<Object> codec;
+  /** What a session needs from its repository. */
+  interface Storage {
+    ValueCodec<Object> codec();
+
+    /** Returns the form in which to store a new ID. */
+    String storedForm(String id);
+
+    /** Returns the key for a new session. */
+    Key newKey(String id);
+
+    void write(Key key, Changes changes, boolean isNew);
+
+    /**
+     * Makes a logout with {@code id} also end the session of {@code oldId}, during this request.
+     */
+    void link(String id, String oldId);
+  }
+
+  private enum State {
+    NEW,
+    STORED,
+    /**
+     * The ID has been replaced. Spring deletes only a session that it has found, so the request
+     * gets an empty one that can log out. A change turns it into a new session with another ID.
+     */
+    REPLACED
+  }
+
+  private final Storage storage;
 
   /** The attributes that the request has read or set, where null means removed. */
   private final Map<String, Object> values = new HashMap<>();
 
   private final Set<String> unsaved = new HashSet<>();
   private StoredSession base;
-  private boolean isNew;
+  private State state;
+  private Key key;
   private String id;
+  private String storedId;
   private Instant accessed;
   private Optional<Duration> newTimeout = Optional.empty();
 
-  RequestSession(StoredSession base, boolean isNew, ValueCodec<Object> codec) {
+  private RequestSession(Storage storage, State state, Key key, String id, StoredSession base) {
+    this.storage = storage;
+    this.state = state;
+    this.key = key;
+    this.id = id;
     this.base = base;
-    this.isNew = isNew;
-    this.codec = codec;
-    this.id = base.id().value();
+    this.storedId = base.id().value();
     this.accessed = base.accessed();
   }
 
-  /**
-   * Passes the changes since the last successful save, if there are any, to {@code write}. Its
-   * second argument is true if the session has never been stored.
-   */
-  synchronized void save(BiConsumer<Changes, Boolean> write) {
+  static RequestSession create(Storage storage, Duration timeout) {
+    String id = SessionIds.create();
+    StoredSession empty = StoredSession.create(storage.storedForm(id), Instant.now(), timeout);
+    return new RequestSession(storage, State.NEW, storage.newKey(id), id, empty);
+  }
+
+  static RequestSession loaded(Storage storage, Key key, String id, StoredSession stored) {
+    return new RequestSession(storage, State.STORED, key, id, stored);
+  }
+
+  static RequestSession replaced(Storage storage, String oldId, Duration timeout) {
+    RequestSession session = create(storage, timeout);
+    session.state = State.REPLACED;
+    session.id = oldId;
+    return session;
+  }
+
+  /** Writes the changes since the last successful save, if there are any. */
+  synchronized void save() {
     boolean isUnchanged =
         unsaved.isEmpty()
             && newTimeout.isEmpty()
-            && id.equals(base.id().value())
+            && storedId.equals(base.id().value())
             && accessed.equals(base.accessed());
-    if (isUnchanged && !isNew) {
+    if (state == State.REPLACED || (state == State.STORED && isUnchanged)) {
       return;
     }
+    ValueCodec<Object> codec = storage.codec();
     Map<String, Optional<Bytes>> attributes = new HashMap<>();
     for (String name : unsaved) {
       attributes.put(
           name, Optional.ofNullable(values.get(name)).map(value -> codec.encode(value).data()));
     }
-    Changes changes = new Changes(base, id, accessed, newTimeout, attributes);
-    write.accept(changes, isNew);
+    Changes changes = new Changes(base, storedId, accessed, newTimeout, attributes);
+    storage.write(key, changes, state == State.NEW);
     base = changes.applyTo(base).orElseThrow();
-    isNew = false;
+    state = State.STORED;
     newTimeout = Optional.empty();
     unsaved.clear();
   }
@@ -72,7 +119,11 @@ final class RequestSession implements Session {
 
   @Override
   public synchronized String changeSessionId() {
-    id = SessionIds.withNewSecret(id);
+    if (state == State.REPLACED) {
+      leaveReplacedId();
+    } else {
+      setId(SessionIds.withNewSecret(id));
+    }
     return id;
   }
 
@@ -80,7 +131,7 @@ final class RequestSession implements Session {
   @SuppressWarnings("unchecked")
   public synchronized <T> T getAttribute(String name) {
     if (!values.containsKey(name)) {
-      stored(name).ifPresent(data -> values.put(name, codec.decode(new Value(data))));
+      stored(name).ifPresent(data -> values.put(name, storage.codec().decode(new Value(data))));
     }
     return (T) values.get(name);
   }
@@ -96,6 +147,7 @@ final class RequestSession implements Session {
   public synchronized void setAttribute(String name, Object value) {
     // Spring Security removes attributes that are absent. That must not undo a concurrent change.
     if (value != null || has(name)) {
+      leaveReplacedId();
       values.put(name, value);
       unsaved.add(name);
     }
@@ -135,6 +187,23 @@ final class RequestSession implements Session {
   public synchronized boolean isExpired() {
     Duration timeout = getMaxInactiveInterval();
     return !timeout.isNegative() && !Instant.now().isBefore(accessed.plus(timeout));
+  }
+
+  private void leaveReplacedId() {
+    if (state != State.REPLACED) {
+      return;
+    }
+    String oldId = id;
+    setId(SessionIds.create());
+    base = StoredSession.create(storedId, base.created(), base.timeout().value());
+    key = storage.newKey(id);
+    state = State.NEW;
+    storage.link(id, oldId);
+  }
+
+  private void setId(String newId) {
+    id = newId;
+    storedId = storage.storedForm(newId);
   }
 
   private boolean has(String name) {

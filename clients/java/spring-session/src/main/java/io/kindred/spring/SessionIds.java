@@ -2,6 +2,7 @@ package io.kindred.spring;
 
 import java.nio.charset.StandardCharsets;
 import java.security.MessageDigest;
+import java.security.NoSuchAlgorithmException;
 import java.security.SecureRandom;
 import java.util.Base64;
 import java.util.Optional;
@@ -10,7 +11,8 @@ import java.util.regex.Pattern;
 
 /**
  * A session ID has the form {@code name.secret}. The name selects the key and never changes, so
- * changing the ID is a single write, and a concurrent logout still deletes the right key.
+ * changing the ID is a single write, and a concurrent logout still deletes the right key. The key
+ * has a hash of the name, and the value has a hash of the ID.
  */
 final class SessionIds {
 
@@ -33,10 +35,27 @@ final class SessionIds {
     return parts.matches() ? Optional.of(parts.group(1)) : Optional.empty();
   }
 
-  /** Compares in constant time, because the holder of an earlier ID knows the name. */
+  /** Returns a hash, which is neither a valid ID nor a name. */
+  static String hash(String text) {
+    try {
+      byte[] digest = MessageDigest.getInstance("SHA-256").digest(bytesOf(text));
+      return "sha256/" + Base64.getUrlEncoder().withoutPadding().encodeToString(digest);
+    } catch (NoSuchAlgorithmException e) {
+      throw new AssertionError("every Java platform has SHA-256", e);
+    }
+  }
+
+  /**
+   * Compares a well-formed ID with a stored ID or its hash. That takes constant time, because the
+   * holder of an earlier ID knows the name.
+   */
   static boolean match(String stored, String presented) {
-    return MessageDigest.isEqual(
-        stored.getBytes(StandardCharsets.UTF_8), presented.getBytes(StandardCharsets.UTF_8));
+    return MessageDigest.isEqual(bytesOf(stored), bytesOf(hash(presented)))
+        || MessageDigest.isEqual(bytesOf(stored), bytesOf(presented));
+  }
+
+  private static byte[] bytesOf(String text) {
+    return text.getBytes(StandardCharsets.UTF_8);
   }
 
   private static String randomPart() {

@@ -20,7 +20,7 @@ import java.util.TreeMap;
 /**
  * The stored form of a session, in which each attribute is a last-write-wins register.
  *
- * @param id the current session ID
+ * @param id the current session ID, which is hashed unless hashing was off when it was set
  * @param previousId the ID before the last change, or empty
  * @param timeout the maximum inactive interval, which is negative if the session never expires
  * @param attributes the serialized attributes, where an empty value records a removal
@@ -50,7 +50,7 @@ record StoredSession(
    * What one request changed.
    *
    * @param base the session as the request last loaded or saved it
-   * @param id the session's ID, which the request may have changed
+   * @param id the stored form of the session's ID, which the request may have changed
    */
   record Changes(
       StoredSession base,
@@ -91,9 +91,9 @@ record StoredSession(
     }
   }
 
-  static StoredSession create(Instant now, Duration timeout) {
-    Versioned<String> id = new Versioned<>(SessionIds.create(), 0);
-    return new StoredSession(id, "", now, now, new Versioned<>(timeout, 0), Map.of());
+  static StoredSession create(String id, Instant now, Duration timeout) {
+    return new StoredSession(
+        new Versioned<>(id, 0), "", now, now, new Versioned<>(timeout, 0), Map.of());
   }
 
   /** Keeps the latest change of each attribute. In a tie, the change in {@code later} wins. */

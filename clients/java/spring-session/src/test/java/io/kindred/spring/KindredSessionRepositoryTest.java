@@ -1,6 +1,7 @@
 package io.kindred.spring;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertNotNull;
@@ -21,6 +22,7 @@ import io.kindred.client.Value;
 import io.kindred.client.ValueCodec;
 import io.kindred.testing.KindredExtension;
 import io.kindred.testing.KindredTestServer;
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
@@ -35,6 +37,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.session.Session;
 
 @ExtendWith(KindredExtension.class)
@@ -119,7 +122,7 @@ class KindredSessionRepositoryTest {
         old,
         saving(session -> ids.add(session.changeSessionId())),
         saving(session -> session.setAttribute("cart", "tea")));
-    assertNull(repository.findById(old));
+    assertEquals(Map.of(), attributes(old));
     assertEquals(Map.of("user", "ann", "theme", "light", "cart", "tea"), attributes(ids.get(0)));
   }
 
@@ -134,7 +137,7 @@ class KindredSessionRepositoryTest {
               session.setAttribute(session.getId(), "private");
             });
     race(race, logIn(race), logIn, logIn);
-    List<String> valid = ids.stream().filter(id -> repository.findById(id) != null).toList();
+    List<String> valid = ids.stream().filter(id -> !attributes(id).isEmpty()).toList();
     assertEquals(1, valid.size());
     assertEquals(
         Map.of("user", "ann", "theme", "light", valid.get(0), "private"), attributes(valid.get(0)));
@@ -149,7 +152,7 @@ class KindredSessionRepositoryTest {
       assertNotEquals(old, session.changeSessionId());
       session.setAttribute("round", round);
       repository.save(session);
-      assertNull(repository.findById(old));
+      assertEquals(Map.of(), attributes(old));
       assertEquals(Map.of("round", round), attributes(session.getId()));
     }
   }
@@ -233,9 +236,10 @@ class KindredSessionRepositoryTest {
   @Test
   void aMalformedOrGuessedIdFindsNothing() {
     String id = logIn(Race.IN_ORDER);
-    for (String wrong : List.of("", "x".repeat(5000), SessionIds.withNewSecret(id))) {
+    for (String wrong : List.of("", "x".repeat(5000), SessionIds.create(), SessionIds.hash(id))) {
       assertNull(repository.findById(wrong));
     }
+    assertEquals(Map.of(), attributes(SessionIds.withNewSecret(id)));
   }
 
   @Test
@@ -245,7 +249,7 @@ class KindredSessionRepositoryTest {
         ValueCodec.of(value -> Value.of("<" + value + ">"), stored -> stored.text()));
     String id = logIn(Race.IN_ORDER);
     assertEquals(Map.of("user", "<ann>", "theme", "<light>"), attributes(id));
-    Key key = Key.of("default", "shop/" + SessionIds.nameOf(id).orElseThrow());
+    Key key = Key.of("default", "shop/" + hashedNameOf(id));
     assertInstanceOf(GetResult.Found.class, client.get(key));
   }
 
@@ -267,6 +271,73 @@ class KindredSessionRepositoryTest {
     saving(Session::changeSessionId).andThen(saving(Session::changeSessionId)).accept(other);
     repository.deleteById(old);
     assertNull(repository.findById(other.getId()));
+  }
+
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  void aLogoutThatArrivesWithAnOldIdEndsTheSession(boolean setsAttribute) {
+    String old = logIn(Race.IN_ORDER);
+    Session current = repository.findById(old);
+    saving(Session::changeSessionId).andThen(saving(Session::changeSessionId)).accept(current);
+    // Spring's filter deletes only a session that it has found.
+    Session logout = repository.findById(old);
+    if (setsAttribute) {
+      logout.setAttribute("locale", "en");
+    }
+    repository.deleteById(logout.getId());
+    assertNull(repository.findById(current.getId()));
+    assertNull(repository.findById(old));
+  }
+
+  @Test
+  void anOldIdCannotReadOrChangeTheSession() {
+    String old = logIn(Race.IN_ORDER);
+    Session current = repository.findById(old);
+    saving(Session::changeSessionId).accept(current);
+
+    Session reader = repository.findById(old);
+    saving(session -> session.removeAttribute("user")).accept(reader);
+    // With another ID, Spring would overwrite the browser's new cookie.
+    assertEquals(old, reader.getId());
+    Session writer = repository.findById(old);
+    saving(session -> session.setAttribute("user", "eve")).accept(writer);
+    Session login = repository.findById(old);
+    saving(Session::changeSessionId).accept(login);
+
+    assertEquals(Map.of(), attributes(old));
+    assertEquals(Map.of(), attributes(login.getId()));
+    assertEquals(Map.of("user", "eve"), attributes(writer.getId()));
+    assertEquals(Map.of("user", "ann", "theme", "light"), attributes(current.getId()));
+  }
+
+  @Test
+  void neitherTheKeyNorTheValueRevealsAnId() {
+    Session session = repository.findById(logIn(Race.IN_ORDER));
+    saving(Session::changeSessionId).accept(session);
+    String name = SessionIds.nameOf(session.getId()).orElseThrow();
+    assertFalse(textOf(keyOf(session.getId())).contains(name));
+    assertEquals(List.of(), client.get(Key.of("default", "spring-session/" + name)).versions());
+  }
+
+  @Test
+  void anUnhashedSessionStaysValidUntilItsLogout() {
+    repository.setHashIds(false);
+    String id = logIn(Race.IN_ORDER);
+    Key key = Key.of("default", "spring-session/" + SessionIds.nameOf(id).orElseThrow());
+    repository = new KindredSessionRepository(client, "default");
+    Session session = repository.findById(id);
+    saving(same -> same.setAttribute("theme", "dark")).accept(session);
+    assertTrue(textOf(key).contains(id));
+    saving(Session::changeSessionId).accept(session);
+    assertFalse(textOf(key).contains(session.getId()));
+    assertEquals(Map.of("user", "ann", "theme", "dark"), attributes(session.getId()));
+    repository.deleteById(id);
+    assertNull(repository.findById(session.getId()));
+  }
+
+  private String textOf(Key key) {
+    Value value = client.get(key).versions().get(0).value().orElseThrow();
+    return new String(value.data().toByteArray(), StandardCharsets.ISO_8859_1);
   }
 
   private String logIn(Race race) {
@@ -321,7 +392,11 @@ class KindredSessionRepositoryTest {
   }
 
   private static Key keyOf(String id) {
-    return Key.of("default", "spring-session/" + SessionIds.nameOf(id).orElseThrow());
+    return Key.of("default", "spring-session/" + hashedNameOf(id));
+  }
+
+  private static String hashedNameOf(String id) {
+    return SessionIds.hash(SessionIds.nameOf(id).orElseThrow());
   }
 
   private Map<String, Object> attributes(String id) {
