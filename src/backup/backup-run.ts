@@ -149,7 +149,7 @@ async function openBackup(
     configuration,
     mapNumber: mapVersion,
     recentRevision,
-    access: access ?? found?.access ?? null,
+    access,
     incomplete: found?.incomplete ?? source.incomplete,
     nodes: updatedNodes(found?.nodes ?? {}, source.nodes),
     buckets,
