@@ -1,5 +1,6 @@
 # A three-node cluster that stores every key on all three nodes. QUORUM reads and writes continue if any one node fails.
 # Copy the same file to every machine, and pass each node its own ID: kindred server --config three-nodes.yaml --node n1
+# Then found the cluster with: kindred cluster init
 
 cluster:
   id: example # Kindred rejects nodes and contexts from a cluster with a different ID.

@@ -41,6 +41,7 @@ export async function startMachines({
   const config = {
     cluster: { replication: Math.min(zones, machines) },
     members,
+    initial_cluster_state: 'new',
     buckets: [{ name: machinesBucket, conflict_policy: 'last-write-wins' }],
     memory: { budget_bytes: shards * memberBudgetBytes },
     log: { level: 'warn' },

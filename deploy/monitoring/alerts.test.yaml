@@ -321,15 +321,12 @@ tests:
   - name: a cluster has grown from one machine with shards
     interval: 1m
     input_series:
-      - { series: 'kindred_warning{job="kindred", instance="a", shard="0", kind="may-found-cluster", subject="n1"}', values: '1x20' }
-      - { series: 'kindred_warning{job="kindred", instance="a", shard="1", kind="may-found-cluster", subject="n1"}', values: '1x20' }
       - { series: 'kindred_warning{job="kindred", instance="a", shard="0", kind="single-replica", subject="locks"}', values: '1x20' }
       - { series: 'kindred_warning{job="kindred", instance="b", kind="single-replica", subject="locks"}', values: '1x20' }
     promql_expr_test:
       - expr: count by (alertname, subject) (ALERTS{alertstate="firing"})
         eval_time: 12m
         exp_samples:
-          - { labels: '{alertname="KindredMayFoundSecondCluster", subject="n1"}', value: 1 }
           - { labels: '{alertname="KindredBucketHasOneReplica", subject="locks"}', value: 1 }
 
   - name: the scheduler disappears from a job with another name

@@ -246,16 +246,6 @@ groups:
             Find the node that differs from all others, and correct its clock with NTP. If the clock is ahead, adjust it gradually. Until
             then, the wrong write can win in last-write-wins buckets, if writes overlap or use a level below QUORUM.
 
-      - alert: KindredMayFoundSecondCluster
-        expr: max by (job, subject) (kindred_warning{kind="may-found-cluster"})
-        for: 10m
-        labels:
-          severity: warning
-        annotations:
-          summary: "{{ $labels.subject }} of {{ $labels.job }} could found a second, empty cluster if it loses its disk."
-          description: >-
-            Set initial_cluster_state to existing on that machine, and restart it. See docs/reference/monitoring.md.
-
       - alert: KindredBucketHasOneReplica
         expr: max by (job, subject) (kindred_warning{kind="single-replica"})
         for: 10m

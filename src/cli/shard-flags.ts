@@ -26,5 +26,7 @@ export function withShards(
   const { id, region, host, clientPort, peerPort, httpPort, zone, weight } = ownMember(config);
   const address = [host.includes(':') ? `[${host}]` : host, clientPort, peerPort, httpPort].join(':');
   const member = `${region === undefined ? '' : `${region}/`}${id}@${address}/${zone}*${weight}#${count}`;
-  return { ...flags, member: [member] };
+  // The default of this setting depends on whether the operator has listed any member.
+  const state = `initial_cluster_state=${config.initialClusterState}`;
+  return { ...flags, member: [member], set: [...flags.set, state] };
 }

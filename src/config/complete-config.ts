@@ -87,6 +87,9 @@ export function completeConfig(
     cluster: { ...cluster, replication },
     node,
     members,
+    initialClusterState:
+      settings.initialClusterState ??
+      (raw.members.length + raw.join.length === 0 ? 'standalone' : 'existing'),
     buckets: bucketsInRegions(buckets, firstRegion),
     listen: { ...listen, host: listen.host ?? own.host },
     gossip: { ...gossip, seeds: gossip.seeds.map((seed) => named(seed)?.id ?? seed) },

@@ -18,6 +18,7 @@ export type Config = Override<
     node: NodeId;
     /** Sorted by ID. A machine with shards appears as those shards. */
     members: readonly MemberConfig[];
+    initialClusterState: NonNullable<Settings['initialClusterState']>;
     /** Sorted by name. */
     buckets: readonly Bucket[];
     listen: ListenConfig;

@@ -20,6 +20,12 @@ export function checkRelations(config: Config, raw: RawConfig, problems: Problem
       message: `is ${config.cluster.replication}, but members has only ${members}: ${members < config.members.length ? 'the shards of a machine store only one replica, so ' : ''}add members or lower it`,
     });
   }
+  if (config.initialClusterState === 'standalone' && (members > 1 || config.join.length > 0)) {
+    problems.push({
+      paths: [['initial_cluster_state']],
+      message: 'is standalone, but this node has other members or seeds: remove the setting',
+    });
+  }
   duplicates(raw.members.map((member) => member.id)).forEach((index) => {
     problems.push({
       paths: [['members', index, 'id']],

@@ -156,12 +156,14 @@ export const settings = z.strictObject({
   }),
 
   /**
-   * What a node with an empty data directory does if it reaches no member that has data. With `new`, such nodes found a cluster
-   * if they are a majority of the machines, or half of them including the one whose ID sorts first.
-   * With `existing`, the node keeps waiting. Set `existing` after the first start, so that nodes that lose their disks
-   * can't found a second cluster.
+   * What a node with an empty data directory does if it reaches no member that has data.
+   * @default `existing`, or `standalone` without `members` and `join`
+   * @remarks With `existing`, the node waits for such a member, or for `kindred cluster init`. With `standalone`, a single machine founds
+   * its cluster at once, and can't add members. With `new`, empty nodes found a cluster without that command if they are a majority of
+   * the machines, or half of them including the one whose ID sorts first. They do so again after losing their disks, so use `new` only
+   * for data that you can discard, or for a single start.
    */
-  initial_cluster_state: z.enum(['new', 'existing']).default('new'),
+  initial_cluster_state: z.enum(['existing', 'standalone', 'new']).optional(),
 
   /**
    * Whether the node may serve other hosts without [TLS and authenticated callers](docs/operating/security.md). Anyone who can reach

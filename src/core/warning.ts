@@ -7,8 +7,8 @@ import type { Alarm } from './alarm.ts';
 
 export interface Warning {
   /** Appears in gauges, metrics and JSON output, so it must not change. docs/reference/monitoring.md explains each kind. */
-  readonly kind: 'may-found-cluster' | 'single-replica';
-  /** The machine or bucket that the warning concerns. */
+  readonly kind: 'single-replica';
+  /** The bucket that the warning concerns. */
   readonly subject: string;
 }
 
@@ -17,10 +17,6 @@ export type ExplainedWarning = Warning & Advice;
 type Advice = Pick<Alarm, 'problem' | 'remedy'>;
 
 const advice: Record<Warning['kind'], (subject: string) => Advice> = {
-  'may-found-cluster': (machine) => ({
-    problem: `${machine} could found a second, empty cluster if it loses its disk.`,
-    remedy: `Set initial_cluster_state to existing on ${machine}, and restart it.`,
-  }),
   'single-replica': (bucket) => ({
     problem: `The linearizable bucket ${bucket} has only one replica, so one lost disk loses some of its keys.`,
     remedy:

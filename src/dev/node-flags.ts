@@ -52,7 +52,7 @@ export function serverFlagsOf(
       `timeouts.drain_ms=${DRAIN_MS}`,
       // The console requires the API, so turning the API off turns off both.
       ...(flags.set.includes('http.api=false') ? [] : ['http.api=true', 'http.console=true']),
-      ...(isFirst ? bucketSettings(flags) : []),
+      ...(isFirst ? ['initial_cluster_state=new', ...bucketSettings(flags)] : []),
       ...(certificates?.settingsOf(node.id) ?? []),
       ...flags.set,
     ],

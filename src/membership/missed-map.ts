@@ -15,15 +15,14 @@ export type LearnFrom = (node: NodeId, address?: MemberAddress) => Promise<void>
  * to use `--join`.
  */
 export async function followMissedMap(
-  { config, log, layout, store: { identity } }: NodeContext,
+  { log, layout, store: { identity } }: NodeContext,
   caller: Hello,
   learnFrom: LearnFrom,
 ): Promise<void> {
   if (caller.clusterId !== layout.map.clusterId || caller.mapNumber <= layout.newest) return;
   const isForeign = areForeign(identity.foundingRecord, caller);
-  // A lone machine that may found a cluster does so again after it loses its disk. It would then acknowledge writes that the real
-  // cluster never gets.
-  if (isForeign && !(isOneMachine(layout.members) && config.initialClusterState === 'new')) return;
+  // A machine that lists only itself had no member to ask before it founded its cluster, so the caller's may be the real one.
+  if (isForeign && !isOneMachine(layout.members)) return;
   if (!isForeign && layout.others.length > 0) {
     const address = decodeAddress(caller.address);
     const learning = layout.others.map(({ id }) => learnFrom(id));

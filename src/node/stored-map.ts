@@ -16,9 +16,11 @@ import { membersAt } from '../core/cluster-map/member-address.ts';
 import { shardsProblem } from '../core/cluster-map/shards.ts';
 import { newestFormat } from '../core/format-numbers.ts';
 import type { NodeId } from '../core/identity.ts';
+import { isOneMachine } from '../core/layout/machines.ts';
 import { isLost } from '../membership/core/store-validity.ts';
 import { requireSubjects } from '../previous-release/unlisted-subjects.ts';
 import { mayStartWithJoinedMap, mustDropBeforeAdopting } from '../reconfiguration/core/change-duties.ts';
+import { listingAdvice } from '../reconfiguration/core/founding-rules.ts';
 import type { UnownedRecords } from '../reconfiguration/rebalance/unowned-records.ts';
 import { IdentityError } from '../storage/stores/identity-format.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
@@ -58,6 +60,12 @@ export async function adoptStoredMap(
   requireRegion(map, layout.self, config.storage.path);
   requireShards(map, layout.self);
   if (config.access.jwt !== undefined && identity.format < newestFormat) requireSubjects(map.access);
+  if (config.initialClusterState === 'standalone' && !isOneMachine(membersOf(map))) {
+    throw new IdentityError(
+      'other-layout',
+      `${map.clusterId} has other members, but this node is standalone, so it would found a second cluster if it lost its disk: ${listingAdvice(layout.self)}`,
+    );
+  }
   layout.adopt(map);
   // A node that has just joined took its members and buckets from the map, so there is nothing to compare.
   if (joined !== undefined) return;

@@ -22,8 +22,8 @@ import type { ChangePart } from './rebalance/change-part.ts';
 
 export interface ReconfigurationDependencies
   extends Pick<AdministrationDependencies, 'waitingNodes' | 'lastStoreOf' | 'disks'>,
-    Pick<MapFreshnessDependencies, 'config'>,
     Pick<NodeContext, 'env' | 'clusterTime' | 'log' | 'layout' | 'store'> {
+  readonly config: MapFreshnessDependencies['config'] & AdministrationDependencies['config'];
   readonly peers: Peers;
   readonly changePart: Pick<ChangePart, 'progress' | 'dropObsolete'>;
   readonly storeSync: { respond(call: ReadChange, caller: NodeId): Promise<Partial<ChangeProgress>> };

@@ -1,5 +1,5 @@
 /**
- * The first of two real machines could found a second cluster, which every tool must say without failing.
+ * A linearizable bucket on two real machines has one replica, which every tool must say without failing.
  * @module-tag slow
  */
 
@@ -8,11 +8,12 @@ import { quickFlags, RealCluster, type RealNode } from '../support/clusters/real
 import { runCommandLine } from '../support/fakes/scripted-node.ts';
 import { consoleFlags, launchBrowser, openTab } from './browser.ts';
 
-const problem = 'n1 could found a second, empty cluster if it loses its disk.';
+const problem = 'The linearizable bucket locks has only one replica';
 
-test('the console, the status and a plan show the warning of a healthy cluster', async () => {
+test('the console and the status show the warning of a healthy cluster', async () => {
   await using cluster = await RealCluster.start({
     nodes: 2,
+    buckets: [{ name: 'locks', conflict_policy: 'linearizable' }],
     flags: [...quickFlags, ...consoleFlags, '--set', 'cluster.replication=1'],
   });
   await using browser = await launchBrowser();
@@ -22,12 +23,8 @@ test('the console, the status and a plan show the warning of a healthy cluster',
   await tab.page.getByRole('status', { name: 'Verdict' }).getByText('the cluster is healthy').waitFor();
   expect([...tab.errors, ...(await tab.violations())]).toEqual([]);
 
-  const kindred = (...args: string[]) => runCommandLine(`127.0.0.1:${ports.client}`, args);
-  const warned = { code: 0, out: expect.stringContaining(problem) };
-  expect(await kindred('status')).toMatchObject(warned);
-  expect(await kindred('cluster', 'plan', '--weight', 'n2=2')).toMatchObject(warned);
-  expect(await kindred('cluster', 'plan', '--remove', 'n1')).toMatchObject({
+  expect(await runCommandLine(`127.0.0.1:${ports.client}`, ['status'])).toMatchObject({
     code: 0,
-    out: expect.not.stringContaining(problem),
+    out: expect.stringContaining(problem),
   });
 });

@@ -21,7 +21,7 @@ const inDebian = 'chroot --userspec=nobody:nogroup debian /usr/bin/env -i PATH=/
 /** Runs `use` while a node serves, and then checks that SIGTERM reaches the node through the launcher. */
 async function withNode(flags: string, use: () => void): Promise<void> {
   const log = openSync('node.log', 'a');
-  const command = `exec ${inDebian} kindred server --member n1@127.0.0.1 ${flags}`;
+  const command = `exec ${inDebian} kindred server ${flags}`;
   const node = spawn('bash', ['-c', command], { stdio: ['ignore', log, log] });
   const exited = once(node, 'exit');
   await eventually(async () =>

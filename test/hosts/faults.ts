@@ -54,6 +54,7 @@ await step('start the cluster', async () => {
   desk.write('.profile', 'export KINDRED_ENDPOINT=10.0.0.1:7400\n');
   await eventually(() => app.run('getent hosts db1.shop.test'));
   await Promise.all(machines.map(start));
+  await desk.run('kindred cluster init');
   await ready(...machines);
 });
 

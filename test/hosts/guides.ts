@@ -76,14 +76,15 @@ await step('running.md: start three nodes', async () => {
   setVariables(variables);
   for (const [index, machine] of [db1, db2, db3].entries()) copyCertificates(`n${index + 1}`, machine);
   await serve(running.block('--node n1'));
+  await follow(running.block('$ kindred cluster init'));
   await ready(db1, db2, db3);
-  await follow(running.block('$ kindred status'));
   await desk.run(running.inline('cluster plan --zone'));
 });
 
 await step('running.md and growing.md: try it on one computer', async () => {
   laptop.write('trial.yaml', running.block('id: dev'));
   await laptop.serve(running.block('--config trial.yaml'));
+  await laptop.run(running.inline('kindred cluster init'));
   await eventually(async () => assert.match(await laptop.run('kindred status'), /3 of 3 nodes up/));
   await laptop.serve(growing.block('--config trial.yaml'));
   await eventually(() => laptop.run('kindred cluster plan --add n4'));

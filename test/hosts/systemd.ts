@@ -120,6 +120,7 @@ await step("the node's unit fails with an invalid file, and starts with a valid 
 cluster: { id: shop-eu, partitions: 64 }
 members: [{ id: n1, host: ${guest.address} }]
 insecure: true
+initial_cluster_state: standalone
 storage: { path: /var/lib/kindred }
 buckets: [{ name: strict, conflict_policy: linearizable }]
 typo: 1

@@ -62,6 +62,7 @@ async function hintsDrained(): Promise<void> {
 await Promise.all(
   [db1, db2, db3].map((machine) => start(machine, `${founders} --set hints.age_ms_max=1000`)),
 );
+await desk.run('kindred cluster init');
 await ready(db1, db2, db3);
 await db3.stop();
 const large = await fill('video', 8, 1_000_000);

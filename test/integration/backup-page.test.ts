@@ -24,15 +24,15 @@ const steps = [
   'internals/storage-format.md',
   'operating/import.md',
 ].flatMap((page) => transcriptOf(read(page)).map((step) => ({ page, ...step })));
-const [, config = '', command = ''] =
-  /^## Try it on one computer\n.*?```yaml\n(.*?)```.*?```sh\n(.*?)\n```/ms.exec(
+const [, config = '', init = '', command = ''] =
+  /^## Try it on one computer\n.*?```yaml\n(.*?)```.*?`(kindred cluster init)`.*?```sh\n(.*?)\n```/ms.exec(
     read('operating/running.md'),
   ) ?? [];
 /** The page tells the reader to start an empty cluster before this step. */
 const restoreIntoNewCluster = steps.find(({ command }) => /restore --repo \S+ -e /.test(command));
 const files = mkdtempSync(join(tmpdir(), 'kindred-page-files-'));
 const startCluster = (): Promise<PageExamples> =>
-  PageExamples.start({ nodes: 3, data: './data', server: { config, command } });
+  PageExamples.start({ nodes: 3, data: './data', server: { config, command, init } });
 /** The page's label for the lost cluster. The real one is random. */
 const pageLabel = 'dev/3fa9c2d1';
 let examples: PageExamples;

@@ -19,6 +19,7 @@ import { RecordStore } from '../../src/storage/stores/record-store.ts';
 import { freePortBase, freePorts } from '../../tools/free-ports.ts';
 import { program } from '../support/clusters/program.ts';
 import { quickFlags } from '../support/clusters/real-cluster.ts';
+import { selfFoundingFlags } from '../support/clusters/tolerant-settings.ts';
 import { testWithAndWithoutShards } from '../support/clusters/with-shards.ts';
 import { Conversation } from '../support/docs/conversation.ts';
 
@@ -84,6 +85,7 @@ testWithAndWithoutShards(
         'server',
         ...settings,
         ...quickFlags,
+        ...selfFoundingFlags,
         '--data',
         join(directory, id),
         '--log-format',

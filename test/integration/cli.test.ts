@@ -452,6 +452,7 @@ describe('process lifecycle', { tags: 'slow' }, () => {
       'server',
       '--member',
       `solo@127.0.0.1:${base}:${base + 100}:${base + 200}`,
+      '--set=initial_cluster_state=standalone',
       '--engine',
       'memory',
     ]);

@@ -21,7 +21,7 @@ testWithAndWithoutShards('an authenticated caller founds the cluster, and only o
     nodes: 2,
     shards,
     flags: quickFlags,
-    settings: ['initial_cluster_state=existing'],
+    waitsForInit: true,
     credentials: certificates.clientCredentials,
     of: (id) => ({ flags: certificates.flagsOf(id) }),
   });

@@ -23,6 +23,7 @@ testWithAndWithoutShards(
     const file = join(folder, 'kindred.yaml');
     const settings = {
       members: [{ id: 'n1', host: '127.0.0.1', client_port, peer_port, http_port, shards }],
+      initial_cluster_state: 'new',
       storage: { path: join(folder, 'data') },
       http: { api: true },
       timeouts: { request_ms: 60_000, request_ms_max: 60_000 },

@@ -63,7 +63,15 @@ async function configuration(
   }));
   const file = join(folder, `${ports[0]}.yaml`);
   const cluster = { id: 'hosts', replication: Math.min(2, zones.length), partitions: 64 };
-  writeFileSync(file, JSON.stringify({ cluster, members, storage: { path: join(folder, `${ports[0]}`) } }));
+  writeFileSync(
+    file,
+    JSON.stringify({
+      cluster,
+      members,
+      initial_cluster_state: 'new',
+      storage: { path: join(folder, `${ports[0]}`) },
+    }),
+  );
   return {
     file,
     clients: members.map((member) => `127.0.0.1:${member.client_port}`),

@@ -25,6 +25,7 @@ async function configOf(
   const text = JSON.stringify(
     withTolerantSettings({
       members,
+      initial_cluster_state: 'new',
       storage: { engine: 'memory' },
       http: { api: true },
       ...settings(unused),

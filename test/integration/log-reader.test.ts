@@ -126,7 +126,7 @@ async function disturbReader(
   const reader = new LogReader(name);
   reader.stall();
   const args = argumentsOf(`n1@127.0.0.1:${base}:${base + 100}:${base + 200}`, base);
-  if (args[0] === 'server') args.push('--engine', 'memory');
+  if (args[0] === 'server') args.push('--engine', 'memory', '--set=initial_cluster_state=new');
   const child = reader.start([...args, ...warnOfTwo]);
   const ended = new Promise((resolve) => child.once('exit', (code, signal) => resolve(code ?? signal)));
   await expect.poll(() => isReady(base + 200), pollOptions).toBe(true);
@@ -151,7 +151,16 @@ test('a node counts the log lines that its parent lost, and exits with a failure
   const member = `n1@127.0.0.1:${base}:${base + 100}:${base + 200}`;
   const child = spawn(
     process.execPath,
-    [program, 'server', '--exit-with-parent', '--engine', 'memory', '--member', member],
+    [
+      program,
+      'server',
+      '--exit-with-parent',
+      '--engine',
+      'memory',
+      '--member',
+      member,
+      '--set=initial_cluster_state=new',
+    ],
     { stdio: ['ignore', 'ignore', 'ignore', 'ipc'] },
   );
   processes.push(child);

@@ -79,6 +79,7 @@ test('an operator starts, monitors, restarts and replaces machines', async () =>
   const settings = withTolerantSettings({
     cluster: { partitions: 16 },
     members: [entry('a', portA), entry('b', portB)],
+    initial_cluster_state: 'new',
     memory: { budget_bytes: 2 ** 30 },
     http: { api: true },
     tls: {

@@ -15,7 +15,14 @@ import { pretendPlatform } from '../support/fakes/platform.ts';
 test('a node stops cleanly without a signal', async () => {
   const ports = portsOf('n1', await freePortBase(1));
   const member = `n1@127.0.0.1:${ports.client}:${ports.peer}:${ports.http}`;
-  const flags = ['--exit-with-parent', '--engine', 'memory', '--member', member];
+  const flags = [
+    '--exit-with-parent',
+    '--engine',
+    'memory',
+    '--member',
+    member,
+    '--set=initial_cluster_state=new',
+  ];
   const lines: string[] = [];
   const supervisor = new Supervisor(
     { events: { onLine: (_, line) => lines.push(line), onDeath: () => {} } },

@@ -98,6 +98,7 @@ export class Foundings {
 
   async run(): Promise<void> {
     const stories = [this.#race, this.#wipe, this.#rebuild, this.#upgrade];
+    void this.#keepInitializing();
     try {
       await stories[this.#seed % stories.length]?.call(this);
       for (const node of this.#cluster.nodes) {
@@ -112,24 +113,38 @@ export class Foundings {
     }
   }
 
-  /** Several nodes try to found the cluster at once. A member may arrive only after the first write. */
+  /** An operator's script runs `kindred cluster init` against any node at any time, whatever has happened to the cluster. */
+  async #keepInitializing(): Promise<void> {
+    for (;;) {
+      await this.#time.advance(this.#random.between(100, 1_500));
+      const asked = this.#nodes.filter(
+        ({ process }) => process.program === thisRelease && this.#random.percent(50),
+      );
+      // Most requests are rejected, and the stories check what comes of the others.
+      void Promise.allSettled(asked.map((node) => node.init()));
+    }
+  }
+
+  /** Several nodes try to found the cluster at once. If they need no operator, a member may arrive only after the first write. */
   async #race(): Promise<void> {
-    const present = this.#nodes.slice(this.#random.below(2));
+    const isAutomatic = this.#random.percent(50);
+    if (isAutomatic) foundAutomatically(this.#nodes);
+    const present = this.#nodes.slice(isAutomatic ? this.#random.below(2) : 0);
     await this.#startRoughly(present);
     await this.#put('own', 'quorum');
     await this.#start(this.#nodes);
   }
 
-  /** Nodes lose their disks. A majority does so only if a survivor stays up, or if the setting forbids a founding. */
+  /** Nodes lose their disks. If they may found a cluster automatically, a majority does so only while a survivor stays up. */
   async #wipe(): Promise<void> {
     await this.#found(false, 'own');
-    const guard = this.#random.pick(['minority', 'survivor', 'setting']);
+    const guard = this.#random.pick(['minority', 'survivor', 'default', 'default']);
     const majority = quorumOf(this.#nodes.length);
     const wiped = this.#nodes.slice(0, guard === 'minority' ? this.#nodes.length - majority : majority);
     for (const node of guard === 'survivor' ? wiped : this.#nodes) node.kill('power');
+    if (guard !== 'default') foundAutomatically(wiped);
     for (const node of wiped) {
       node.disk.wipe();
-      if (guard === 'setting') node.configure({ initial_cluster_state: 'existing' });
       node.start();
     }
     await this.#time.advance(this.#random.between(3_000, 10_000));
@@ -142,6 +157,7 @@ export class Foundings {
     for (const node of this.#nodes) node.kill();
     const nodes = this.#nodes.slice(0, quorumOf(this.#nodes.length));
     for (const { disk } of nodes) disk.wipe();
+    foundAutomatically(nodes);
     for (const node of this.#nodes) {
       const isBehind = this.#cluster.isUpgraded && !nodes.includes(node) && this.#random.percent(50);
       this.#install(node, isBehind ? this.#programs.previous : thisRelease, true);
@@ -282,6 +298,10 @@ export class Foundings {
       throw new LivenessFailure(`expected that ${what}: ${error.message}`);
     });
   }
+}
+
+function foundAutomatically(nodes: Nodes): void {
+  for (const node of nodes) node.configure({ initial_cluster_state: 'new' });
 }
 
 function uidOf({ process }: SimulatedNode): string | undefined {

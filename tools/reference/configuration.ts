@@ -12,7 +12,6 @@ const commonSections = [
   'node',
   'members',
   'join',
-  'initial_cluster_state',
   'insecure',
   'buckets',
   'listen',

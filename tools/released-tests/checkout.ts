@@ -16,6 +16,8 @@ const current = (path: string): string => JSON.stringify(pathToFileURL(join(root
 /** The files through which a release's tests start nodes, and their replacements. */
 const replacements: Readonly<Record<string, string>> = {
   'src/main.ts': `const startsNodes = ['server', 'dev', 'test-server'].includes(process.argv[2]);
+// The upgrade step for scripts that start a disposable cluster, and don't run "kindred cluster init".
+if (process.argv[2] === 'server') process.env.KINDRED_INITIAL_CLUSTER_STATE ??= 'new';
 await import(startsNodes ? ${current('bin/kindred.js')} : './released-main.ts');
 `,
   'test/support/clusters/local-nodes.ts': `import { clientsOf } from '../grpc/client-port.ts';

@@ -2,12 +2,8 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { parseRegionCopies } from '../../core/layout/regions.ts';
-import { warningsIn } from '../../core/warning.ts';
 import { ClusterServiceDefinition, type PlanChangeRequest } from '../../gen/kindred/v1/cluster.ts';
-import { DiagnosticServiceDefinition } from '../../gen/kindred/v1/diagnostic.ts';
 import { ConsistencyLevel } from '../../gen/kindred/v1/types.ts';
-import type { ClusterClient } from '../../toolkit/client/client.ts';
-import { asFailure, CallFailure } from '../../toolkit/client/failure.ts';
 import { addConnectionOptions, type ConnectionFlags, levelOf } from '../../toolkit/client/request-options.ts';
 import { planJson, planText } from '../../toolkit/output/cluster-text.ts';
 import { lostLagNotes } from '../../toolkit/output/region-loss-text.ts';
@@ -88,25 +84,9 @@ async function planChange(run: CommandRun<PlanFlags>): Promise<void> {
   if (request.confirm === '') for (const lag of lags) run.note(lag);
   const { plan } = await run.client.query(ClusterServiceDefinition, 'planChange', request);
   if (plan === undefined) throw new Error('assertion failed: the response has no plan');
-  plan.notes.push(...lags, ...(await founderNotes(run.client, request)));
+  plan.notes.push(...lags);
   run.print({ plan: planJson(plan) }, planText(plan, lineColumns(run.terminal)));
   run.note(`To apply it: ${clusterCommand(run.flags, 'cluster', 'apply', plan.id, '--watch')}`);
-}
-
-/** Repeats the warnings about members that could found a second cluster, unless the plan removes them. */
-async function founderNotes(
-  client: ClusterClient,
-  { remove, replace }: PlanChangeRequest,
-): Promise<string[]> {
-  const health = await client
-    .query(DiagnosticServiceDefinition, 'getClusterHealth', { nodeIds: [] })
-    .catch(asFailure);
-  // The plan is valid without these notes, and the caller may lack the permission for this call.
-  if (health instanceof CallFailure) return [];
-  const leaving = [...remove, ...replace.map(({ oldId }) => oldId)];
-  return warningsIn(health.members)
-    .filter(({ kind, subject }) => kind === 'may-found-cluster' && !leaving.includes(subject))
-    .map(({ problem, remedy }) => `${problem} ${remedy} Then plan the change again.`);
 }
 
 /** Creates a repeatable option that also accepts comma-separated IDs. */

@@ -50,3 +50,21 @@ test("server doesn't run the nodes of a host when it should only print", async (
   const { code, err } = await run(['server', '--print-config', '--nodes', 'n1,n1']);
   expect([code, err]).toEqual([2, expect.stringContaining('use --node instead of --nodes')]);
 });
+
+test.for([
+  ['standalone', []],
+  ['standalone', ['--shards', '2']],
+  ['existing', ['--member', 'n1@127.0.0.1']],
+  ['existing', ['--member', 'n1@127.0.0.1', '--shards', '2']],
+  ['existing', ['--member', 'n4@127.0.0.1', '--join', '127.0.0.2']],
+  ['new', ['--set', 'initial_cluster_state=new', '--shards', '2']],
+] as const)('the initial cluster state is %s with the flags %j', async ([state, flags]) => {
+  const printed = await run(['server', '--print-config', ...flags]);
+  expect(printed.json()).toMatchObject({ initial_cluster_state: state });
+});
+
+test('a node with other members cannot be standalone', async () => {
+  const members = ['--node', 'a', '--member', 'a@127.0.0.1', '--member', 'b@127.0.0.2'];
+  const { code, err } = await run(['server', ...members, '--set', 'initial_cluster_state=standalone']);
+  expect([code, err]).toEqual([2, expect.stringContaining('is standalone, but this node has other members')]);
+});

@@ -18,7 +18,7 @@ const { NODE_STATE_UP: up, NODE_STATE_FAILED: failed } = NodeState;
 /** n1 and n2 see n3 as failed. n3 accepts requests, and fails them once `n3Hangs` resolves. */
 let n3Hangs: PromiseWithResolvers<void>;
 const gauges: Record<string, Record<string, number>> = {
-  n1: { comparison_interval_ms: 0, 'warning:single-replica:locks': 1, 'warning:may-found-cluster:n1': 1 },
+  n1: { comparison_interval_ms: 0, 'warning:single-replica:locks': 1 },
   n2: { comparison_interval_ms: 300, 'warning:single-replica:locks': 1, 'warning:of-a-later-release:n2': 1 },
 };
 
@@ -96,11 +96,9 @@ test('shows each warning once with its remedy, and skips the kinds that it does 
   waitForEveryNode();
   n3Hangs.resolve();
   expect((await run(false, 'status')).out.match(/^! warning: .*/gm)).toEqual([
-    expect.stringMatching(/n1 could found a second.* Set initial_cluster_state to existing on n1/),
     expect.stringContaining('bucket locks has only one replica'),
   ]);
   expect(JSON.parse((await run(false, 'status', '--json')).out).warnings).toMatchObject([
-    { kind: 'may-found-cluster', subject: 'n1' },
     { kind: 'single-replica', subject: 'locks' },
   ]);
 });

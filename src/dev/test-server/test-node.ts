@@ -57,6 +57,7 @@ function settings(port: number): ConfigFlag[] {
     // With few partitions, the node starts quickly and scans are cheap.
     'cluster.partitions': 8,
     members: [{ id: 'n1', host, client_port: port }],
+    initial_cluster_state: 'standalone',
     'storage.engine': 'memory',
     // The records are already in memory, so a large cache would only store them twice.
     'storage.record_cache_bytes': 64 * 2 ** 20,

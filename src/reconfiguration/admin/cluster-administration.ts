@@ -46,6 +46,7 @@ import {
 } from '../core/change-bucket.ts';
 import { planChange, startPlan } from '../core/change-plan.ts';
 import { abortChange, type MapDraft, nextStepOf } from '../core/change-steps.ts';
+import { listingAdvice } from '../core/founding-rules.ts';
 import { lowDiskNotes } from '../core/full-replicas.ts';
 import { mapWithAccess } from '../core/map-with-access.ts';
 import { plannedLosses } from '../core/region-loss.ts';
@@ -75,6 +76,7 @@ import type { PlannedChanges } from './planned-changes.ts';
 export interface AdministrationDependencies
   extends RecoveryDependencies,
     Pick<NodeContext, 'env' | 'clusterTime' | 'layout'> {
+  readonly config: Pick<NodeContext['config'], 'initialClusterState'>;
   readonly promises: Pick<PromiseStore, 'highestRound'>;
   readonly ask: AskMember;
   readonly disks: Pick<DiskLevels, 'of'>;
@@ -103,8 +105,11 @@ export class ClusterAdministration {
   }
 
   async plan(wish: ChangeSpec): Promise<ChangePlan | Rejection> {
-    const { layout, plans, disks, waitingNodes } = this.#deps;
+    const { config, layout, plans, disks, waitingNodes } = this.#deps;
     const { map } = layout;
+    const joining = [...(wish.add ?? []), ...(wish.replace ?? []).map(([, by]) => by)];
+    if (joining.length > 0 && config.initialClusterState === 'standalone')
+      return rejected('state', `a standalone node cannot add members: ${listingAdvice(layout.self)}`);
     const request = requestOf(this.#deps, wish);
     if ('kind' in request) return request;
     const planned = planChange(layout.locatedMap, request, layout.hash64);
@@ -113,7 +118,6 @@ export class ClusterAdministration {
     const lost = request.lost ?? [];
     const obstacle = lostRegionsProblem(this.#deps, wish, lost);
     if (obstacle !== undefined) return obstacle;
-    const joining = [...(wish.add ?? []), ...(wish.replace ?? []).map(([, by]) => by)];
     const addressProblem = await waitingNodes.addressProblem(joining);
     if (addressProblem !== undefined) return rejected('state', addressProblem);
     const { id } = plans.add(map, request);

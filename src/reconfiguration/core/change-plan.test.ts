@@ -121,7 +121,6 @@ test('warns about consequences that an operator could overlook', () => {
   };
   expect(planned({ add: [member('n2')] }, single).notes).toEqual([
     'each key will still have 1 copy, regardless of the number of members',
-    'unless n1 already runs with initial_cluster_state set to existing, restart it with that setting and plan again, or it will found a second cluster if it loses its disk',
   ]);
   const locks = { ...bucket, name: 'locks', replication: 1, conflictPolicy: 'linearizable' } as const;
   const withLocks = {

@@ -321,22 +321,17 @@ function shardNotes(
   return notes;
 }
 
-/** Announces the warnings (core/warning.ts) that a single machine gets by growing. It is a quorum for a founding on its own. */
+/** Announces the warnings (core/warning.ts) that a single machine gets by growing. */
 function growthNotes({ present }: ClusterMap, { members, buckets }: Arrangement): readonly string[] {
   const [only, ...others] = new Set(present.members.map(machineOf));
   const next = new Set(members.map(machineOf));
   if (only === undefined || others.length > 0 || next.size === 1) return [];
-  const notes = buckets
+  return buckets
     .filter(({ conflictPolicy, replication }) => conflictPolicy === 'linearizable' && replication === 1)
     .map(
       ({ name }) =>
         `the linearizable bucket ${name} will still have one replica; move its keys to a new bucket afterward`,
     );
-  if (next.has(only))
-    notes.push(
-      `unless ${only} already runs with initial_cluster_state set to existing, restart it with that setting and plan again, or it will found a second cluster if it loses its disk`,
-    );
-  return notes;
 }
 
 function lossNotes(map: ClusterMap, { lost = [] }: ChangeRequest, hash: Hash64): readonly string[] {

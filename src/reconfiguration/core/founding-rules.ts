@@ -9,6 +9,7 @@ import { areForeign, type FoundingRecord } from '../../core/cluster-uid.ts';
 import { quorumOf } from '../../core/consistency-level.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { byMachine, machineCount, machineOf } from '../../core/layout/machines.ts';
+import { shellWord } from '../../core/shell-words.ts';
 
 /** The cluster that a running node belongs to. */
 export interface Offer<Offered = ClusterMap> {
@@ -43,6 +44,12 @@ export function foundingStep<Offered extends Pick<ClusterMap, 'number'>>(
     return { kind: 'conflict', nodes: [largest[0].node, rival[0].node].sort() };
   const newest = largest.reduce((a, b) => (b.map.number > a.map.number ? b : a));
   return { kind: 'enter', offer: { ...newest, record: largest[0].record } };
+}
+
+/** Tells the operator of a standalone machine how to make it an ordinary member. */
+export function listingAdvice(self: Member & Pick<MapMember, 'host'>): string {
+  const id = machineOf(self);
+  return `restart ${id} with --member ${shellWord(`${id}@${self.host}`)}, or list it in members, with a host that the other nodes can reach. If initial_cluster_state is set to standalone, remove that setting`;
 }
 
 /** Groups the offers by cluster. A group starts with an offer that has a record, if it has any. */

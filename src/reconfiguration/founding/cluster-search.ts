@@ -80,7 +80,7 @@ export class ClusterSearch {
 
   constructor(dependencies: SearchDependencies) {
     this.#deps = dependencies;
-    this.#mayFound = dependencies.config.initialClusterState === 'new';
+    this.#mayFound = dependencies.config.initialClusterState !== 'existing';
     this.#election = new FoundingElection(dependencies, 'founding', !this.#mayFound);
     this.#startedMs = dependencies.env.clock.monotonicMs();
   }

@@ -44,14 +44,27 @@ export const brokenFounding: readonly BrokenVersion[] = [
   },
   {
     name: 'existing-cluster-founded-again',
-    bug: 'empty stores found a cluster although their configuration says that it exists',
+    bug: 'empty stores found a cluster without a request from an operator',
     repeats: 'split brain during bootstrap',
     profile: 'foundings',
     patches: [
       {
         file: 'src/reconfiguration/founding/cluster-search.ts',
-        was: "dependencies.config.initialClusterState === 'new'",
+        was: "dependencies.config.initialClusterState !== 'existing'",
         becomes: 'true',
+      },
+    ],
+  },
+  {
+    name: 'init-skips-silent-members',
+    bug: '"cluster init" founds a cluster although a member that may have data has not responded',
+    repeats: 'split brain during bootstrap',
+    profile: 'foundings',
+    patches: [
+      {
+        file: 'src/reconfiguration/founding/cluster-search.ts',
+        was: 'if (problems.size > 0) {',
+        becomes: 'if (problems.size > this.#voters.length) {',
       },
     ],
   },

@@ -1,10 +1,12 @@
 import { pino } from 'pino';
 import { expect, test } from 'vitest';
 import { newestFormat } from '../../../src/core/format-numbers.ts';
+import { clusterId } from '../world/node-config.ts';
 import { thisRelease } from '../world/node-program.ts';
 import { at, collect } from './harness/requests.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
+const byDefault = { settings: { initial_cluster_state: undefined } };
 const identityOf = (cluster: SimulatedCluster, id: string) => cluster.node(id).server.parts.store.identity;
 const uidsOf = (cluster: SimulatedCluster) =>
   new Set(cluster.running.map(({ id }) => identityOf(cluster, id).foundingRecord?.clusterUid));
@@ -36,7 +38,7 @@ test('a majority founds the cluster, and a late member is not one of its founder
 
 test.for([
   ['new', /Start n1, n2\b/],
-  ['existing', /waiting for n1, n2\. Start a member that has data/],
+  ['existing', /waiting for n1, n2\. Start n1, n2 .*kindred cluster init/],
 ] as const)('a waiting node in the state %s says which nodes to start', async ([state, advice]) => {
   const { cluster, lines } = loggedCluster();
   cluster.node('n3').configure({ initial_cluster_state: state });
@@ -96,18 +98,94 @@ test('nodes that have run alone without data can still form one cluster', async 
   expect(uidsOf(cluster).size).toBe(1);
 });
 
-test('with the advised setting, the wiped founder of a grown cluster waits for its members', async () => {
-  const cluster = await SimulatedCluster.start({ nodes: 1 });
+test('by default, empty nodes wait until an operator founds the cluster, which takes every member', async () => {
+  const cluster = new SimulatedCluster(byDefault);
+  const [n1, n2, n3] = [cluster.node('n1'), cluster.node('n2'), cluster.node('n3')];
+  for (const node of [n1, n2]) node.start();
+  await cluster.advance(10_000);
+  await expect(n1.init()).rejects.toThrow('UNAVAILABLE: the node has no data, and is waiting for n3.');
+  // The rejected request has no later effect.
+  n3.start();
+  await cluster.advance(20_000);
+  expect(cluster.nodes.filter(({ process }) => process.node !== undefined)).toEqual([]);
+  expect(await n3.init()).toMatchObject({ founded: true });
+  await cluster.start(...cluster.ids);
+  expect(await n1.init()).toMatchObject({ founded: false });
+  expect([...uidsOf(cluster)]).toEqual([expect.any(String)]);
+});
+
+test('a node that may found a cluster automatically gets no votes from those that may not', async () => {
+  const cluster = new SimulatedCluster(byDefault);
+  cluster.node('n1').configure({ initial_cluster_state: 'new' });
+  for (const node of cluster.nodes) node.start();
+  await cluster.advance(20_000);
+  expect(cluster.node('n1').process.node).toBeUndefined();
+});
+
+/** Returns a cluster on default settings whose first machine still lists only itself. */
+async function grownCluster(): Promise<SimulatedCluster> {
+  const cluster = new SimulatedCluster({ nodes: 1, ...byDefault });
+  cluster.node('n1').start();
+  await cluster.eventually(() => cluster.node('n1').init());
+  await cluster.start('n1');
   await cluster.change('n1', { add: ['n2', 'n3'] });
+  return cluster;
+}
+
+test('the wiped founder of a grown cluster waits for its members', async () => {
+  const cluster = await grownCluster();
   const uids = uidsOf(cluster);
   await cluster.kill('n2', 'n3');
   await cluster.wipe('n1');
-  cluster.node('n1').configure({ initial_cluster_state: 'existing' });
   cluster.node('n1').start();
   await cluster.advance(20_000);
   expect(cluster.node('n1').process.node).toBeUndefined();
   await cluster.start('n2', 'n3');
   expect(uidsOf(cluster)).toEqual(uids);
+});
+
+test('a wiped founder rejects init while members dial it, even if it cannot enter their cluster', async () => {
+  const cluster = await grownCluster();
+  const n1 = cluster.node('n1');
+  await cluster.wipe('n1');
+  n1.configure({ cluster: { id: clusterId, partitions: 128 } });
+  n1.start();
+  for (let count = 0; count < 10; count++) {
+    await cluster.advance(7_000);
+    await expect(n1.init()).rejects.toThrow('takes it for a member of an existing cluster');
+  }
+});
+
+test('a lone founder that was initialized again stops once it hears from its former members', async () => {
+  const cluster = await grownCluster();
+  const n1 = cluster.node('n1');
+  await cluster.kill('n2', 'n3');
+  await cluster.wipe('n1');
+  n1.start();
+  await cluster.eventually(() => n1.init());
+  await cluster.start('n1');
+  cluster.node('n2').start();
+  await cluster.until(() => n1.process.failures.join().includes('start it with --join'));
+});
+
+test('a standalone node founds its cluster, and adds members only after a restart with a list', async () => {
+  const cluster = new SimulatedCluster({ nodes: 1, ...byDefault });
+  const n1 = cluster.node('n1');
+  n1.configure({ initial_cluster_state: 'standalone' });
+  await cluster.start('n1');
+  await expect(n1.admin.planChange({ add: ['n2'] })).rejects.toThrow(
+    'a standalone node cannot add members: restart n1 with --member n1@n1',
+  );
+  n1.configure(byDefault.settings);
+  await cluster.restart('n1');
+  await cluster.change('n1', { add: ['n2'] });
+
+  await cluster.kill('n1');
+  n1.configure({ initial_cluster_state: 'standalone' });
+  n1.start();
+  await cluster.until(() =>
+    n1.process.failures.join().includes('has other members, but this node is standalone'),
+  );
 });
 
 test('a survivor keeps its data from a majority that has founded again, and the advice brings it back', async () => {
@@ -224,3 +302,20 @@ test('a founding keeps the UID that a voter accepted before the proposer crashed
   await cluster.start('n2', 'n3');
   expect(vote).toContain(identityOf(cluster, 'n3').foundingRecord?.clusterUid);
 });
+
+test.for(['quorum'] as const)(
+  'two wiped replicas never report a key as absent at the level %s',
+  async (level) => {
+    const cluster = await SimulatedCluster.start({ nodes: 5 });
+    await cluster.put('n1', 'key', 'value', at('all'));
+    const [survivor, ...wiped] = cluster.holders('key') as [string, string, string];
+    await cluster.kill(survivor);
+    await cluster.wipe(...wiped);
+    await cluster.start(...wiped);
+    await cluster.advance(20_000);
+    for (const { id } of cluster.running) await expect(cluster.get(id, 'key', at(level))).rejects.toThrow();
+    await cluster.start(survivor);
+    for (const id of wiped)
+      expect(await cluster.eventually(() => cluster.get(id, 'key', at(level)))).toEqual(['value']);
+  },
+);

@@ -14,30 +14,15 @@ test('a cluster that has grown from one node warns until the operator follows th
   const cluster = await SimulatedCluster.start({ nodes: 1, buckets: [locks] });
   expect(await warningsOf(cluster)).toEqual([]);
   await cluster.change('n1', { add: ['n2', 'n3'] });
-  expect(await warningsOf(cluster)).toEqual(['may-found-cluster n1', 'single-replica locks']);
+  expect(await warningsOf(cluster)).toEqual(['single-replica locks']);
   expect(await cluster.node('n1').metrics()).toContain(
-    'kindred_warning{kind="may-found-cluster",subject="n1"} 1',
+    'kindred_warning{kind="single-replica",subject="locks"} 1',
   );
   await cluster.until(() =>
     cluster.nodes.every(({ alarms, server }) => alarms === '' && server.readiness('strict').kind === 'ready'),
   );
 
-  cluster.node('n1').configure({ initial_cluster_state: 'existing' });
-  await cluster.restart('n1');
   await cluster.node('n1').admin.deleteBucket({ name: 'locks' });
   await cluster.eventually(async () => expect(await warningsOf(cluster)).toEqual([]));
   expect(await cluster.node('n1').metrics()).not.toContain('kindred_warning{');
-});
-
-test('only the first of two machines could found a second cluster', async () => {
-  expect(await warningsOf(await SimulatedCluster.start({ nodes: 2 }))).toEqual(['may-found-cluster n1']);
-});
-
-test('three founders raise no warning until one of them is removed', async () => {
-  const cluster = await SimulatedCluster.start({ buckets: [locks] });
-  await cluster.change('n1', { add: ['n4'] });
-  await cluster.kill('n3');
-  expect(await warningsOf(cluster)).toEqual([]);
-  await cluster.change('n1', { remove: ['n3'], lost: ['n3'] });
-  expect(await warningsOf(cluster)).toEqual(['may-found-cluster n1', 'may-found-cluster n2']);
 });

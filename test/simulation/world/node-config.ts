@@ -122,7 +122,7 @@ members:
 ${lines.join('\n')}
 buckets: ${JSON.stringify(bucketsOf(options))}
 timeouts: { request_ms: 2000, request_ms_max: ${graceMs === undefined ? 5000 : 2000}, drain_ms: 2000 }
-${own.join('')}log: { level: silent }
+${known.has('initial_cluster_state') ? 'initial_cluster_state: new\n' : ''}${own.join('')}log: { level: silent }
 `;
 }
 

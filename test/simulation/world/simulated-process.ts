@@ -61,6 +61,7 @@ interface Life {
   readonly owner: EventOwner;
   node: Node | undefined;
   port: SimulatedClientPort | undefined;
+  waitingPort?: SimulatedClientPort | undefined;
   isWaiting: boolean;
 }
 
@@ -177,6 +178,11 @@ export class SimulatedProcess {
     return this.#life?.port;
   }
 
+  /** The client port of an empty node that waits for its cluster. Only an operator's `cluster init` uses it. */
+  get waitingPort(): SimulatedClientPort | undefined {
+    return this.#life?.waitingPort;
+  }
+
   get isRunning(): boolean {
     return this.#life !== undefined;
   }
@@ -221,6 +227,9 @@ export class SimulatedProcess {
         },
         openClientPort: program.clientPortOpener(owner, this.clock, (port) => {
           life.port = port;
+        }),
+        openWaitingPort: program.clientPortOpener(owner, this.clock, (port) => {
+          life.waitingPort = port;
         }),
         openHttpPort: async (_dependencies, options) => ({ port: options.port, close: async () => {} }),
         log: this.#logger(),
@@ -397,7 +406,7 @@ export class SimulatedProcess {
     life.owner.state = 'halted';
     this.disk.crash(how === 'power');
     this.#deps.network.kill(life.owner, { silently: how === 'power' });
-    if (how === 'process') life.port?.close('dead');
+    if (how === 'process') for (const port of [life.port, life.waitingPort]) port?.close('dead');
     life.port = undefined;
     life.node = undefined;
     this.#startLater();

@@ -138,7 +138,11 @@ export async function startLocalNode(
   { env = pauseFreeEnv(), ...overrides }: Pick<NodeOverrides, 'env' | 'descriptorsMax'> = {},
   givenUp?: Promise<void>,
 ): Promise<LocalNode> {
-  const defaults = { cluster: { id: 'local', partitions: 64 }, storage: { engine: 'memory' } };
+  const defaults = {
+    cluster: { id: 'local', partitions: 64 },
+    initial_cluster_state: 'new',
+    storage: { engine: 'memory' },
+  };
   const text = JSON.stringify(withTolerantSettings({ ...defaults, ...settings }));
   const { config: parsed } = parseConfig({ file: { name: 'test', text } });
   const log = silentLogger();

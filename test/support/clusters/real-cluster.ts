@@ -9,7 +9,7 @@ import { freePortBase } from '../../../tools/free-ports.ts';
 import { program } from './program.ts';
 import { RealNode } from './real-node.ts';
 import { settled } from './settled.ts';
-import { tolerantFlags } from './tolerant-settings.ts';
+import { selfFoundingFlags, tolerantFlags } from './tolerant-settings.ts';
 import { until } from './until.ts';
 
 export { RealNode, until };
@@ -39,6 +39,8 @@ export interface RealClusterOptions {
   readonly settings?: readonly string[];
   /** Leaves out the tolerant settings, for measurements of what users get. */
   readonly productDefaults?: boolean;
+  /** Makes empty nodes wait for `kindred cluster init`, as they do by default. */
+  readonly waitsForInit?: boolean;
   /** Lists the members and buckets in `kindred.yaml`, as most deployments do, instead of in flags. */
   readonly withFile?: boolean;
   readonly flags?: readonly string[];
@@ -121,7 +123,7 @@ export class RealCluster {
       const region = regions === undefined ? undefined : prefix;
       for (let number = 1; number <= count; number++) await cluster.#addMember(`${prefix}${number}`, region);
     }
-    const flags = cluster.#foundingFlags();
+    const flags = [...cluster.#foundingFlags(), ...(options.waitsForInit ? [] : selfFoundingFlags)];
     for (const member of cluster.#members) cluster.#founders.push(await cluster.#addNode(member, flags));
     if (checkout !== undefined) for (const node of cluster.nodes) node.runsFrom(checkout);
     return cluster;

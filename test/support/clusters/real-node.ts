@@ -1,6 +1,7 @@
 /** One `kindred server` process, with clients for its API. It may be the supervisor of a machine with shards. */
 
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Channel, type ChannelCredentials, createChannel, createClient } from 'nice-grpc';
 import {
@@ -20,6 +21,7 @@ import {
 import { root } from '../../../tools/command.ts';
 import { MetricSamples } from './metric-samples.ts';
 import { program } from './program.ts';
+import { selfFoundingFlags } from './tolerant-settings.ts';
 import { settledWithinMs } from './settled.ts';
 import { until, waitFor } from './until.ts';
 
@@ -46,6 +48,8 @@ export class RealNode {
   onStart: ((pid: number | undefined) => void) | undefined;
   #child: ChildProcess | undefined;
   #exited: Promise<number | string> = Promise.resolve('never started');
+  /** The flags that the release of `runsFrom` would reject. */
+  #unknownFlags: readonly string[] = [];
   #log = '';
   #command: readonly string[];
 
@@ -104,16 +108,23 @@ export class RealNode {
   runsFrom(checkout: string): void {
     const at = this.#command.findIndex((argument) => /\/(src\/main\.ts|bin\/kindred\.js)$/.test(argument));
     this.#command = this.#command.with(at, checkout === root ? program : join(checkout, 'src/main.ts'));
+    const settings = join(checkout, 'src/config/settings.ts');
+    const isKnown = existsSync(settings) && readFileSync(settings, 'utf8').includes('initial_cluster_state');
+    this.#unknownFlags = isKnown ? [] : selfFoundingFlags;
   }
 
   /** Starts the process with a fresh log. `furtherFlags` applies to this start only. */
   start(furtherFlags: readonly string[] = []): void {
     this.#log = '';
     const [command, ...rest] = this.#command as [string, ...string[]];
-    const child = spawn(command, [...rest, ...furtherFlags], {
-      stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
-      env: { ...process.env, ...this.environment },
-    });
+    const child = spawn(
+      command,
+      [...rest.filter((flag) => !this.#unknownFlags.includes(flag)), ...furtherFlags],
+      {
+        stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
+        env: { ...process.env, ...this.environment },
+      },
+    );
     this.#child = child;
     this.onStart?.(child.pid);
     const keep = (text: Buffer): void => {

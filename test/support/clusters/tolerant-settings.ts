@@ -20,6 +20,9 @@ export const patientDetectorFlags: readonly string[] = [
   `failure_detector.acceptable_pause_ms=${failureDetector.acceptable_pause_ms}`,
 ];
 
+/** Makes empty nodes found their cluster without `kindred cluster init`. The releases before 0.7.0 always do, and reject the setting. */
+export const selfFoundingFlags: readonly string[] = ['--set=initial_cluster_state=new'];
+
 /** The profile as flags of `kindred server` and `kindred dev`. Later flags take precedence. */
 export const tolerantFlags: readonly string[] = Object.entries(tolerantSettings).flatMap(
   ([section, fields]) =>

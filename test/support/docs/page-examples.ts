@@ -34,6 +34,8 @@ export interface PageOptions {
 export interface ServerExample {
   readonly command: string;
   readonly config: string;
+  /** The command that founds the cluster. */
+  readonly init: string;
 }
 
 /** A cluster and a shell for one page. Translates the page's default ports and fixed directory to the cluster's own. */
@@ -62,6 +64,10 @@ export class PageExamples {
     const examples = new PageExamples(page, await freePortBase(page.nodesMax ?? page.nodes));
     if (page.server === undefined)
       await examples.#cluster.until((line) => line.startsWith('Kindred is ready'), 0);
+    else {
+      const output = await examples.#shell.run(examples.#toCluster(`${page.server.init} --timeout 5m`));
+      expect(output).toContain('founded the cluster');
+    }
     await devSettled(examples.#portBase, page.nodes * (page.regions?.split(',').length ?? 1));
     return examples;
   }

@@ -50,7 +50,7 @@ class CallError extends Error {
  */
 export function serviceClient<Definition extends Service & CompatServiceDefinition>(
   { fullName, methods }: Definition,
-  process: SimulatedProcess,
+  process: Pick<SimulatedProcess, 'port'>,
   time: Timeline,
 ): Client<Definition> {
   async function* responses(

@@ -68,6 +68,7 @@ export class SimulatedCluster {
     this.#file = {
       cluster: { id: clusterId, partitions, replication },
       members: ids.map((id) => ({ id, host: id, region: regions && regionOf(id) })),
+      initial_cluster_state: 'new',
       buckets,
       timeouts: { request_ms: 5_000, request_ms_max: 5_000, drain_ms: 2_000 },
       anti_entropy: { interval_ms: 2_000 },

@@ -4,7 +4,10 @@ import type { Client } from 'nice-grpc';
 import { recordKeyOf } from '../../../../src/core/layout/record-key.ts';
 import { AccessServiceDefinition } from '../../../../src/gen/kindred/v1/access.ts';
 import { BucketServiceDefinition } from '../../../../src/gen/kindred/v1/bucket.ts';
-import { ClusterServiceDefinition } from '../../../../src/gen/kindred/v1/cluster.ts';
+import {
+  ClusterServiceDefinition,
+  type InitClusterResponse,
+} from '../../../../src/gen/kindred/v1/cluster.ts';
 import { DiagnosticServiceDefinition } from '../../../../src/gen/kindred/v1/diagnostic.ts';
 import { ExportServiceDefinition } from '../../../../src/gen/kindred/v1/export.ts';
 import { KeyValueServiceDefinition } from '../../../../src/gen/kindred/v1/kv.ts';
@@ -50,6 +53,7 @@ export class SimulatedNode {
   readonly access: Client<AccessServiceDefinition>;
   readonly exports: Client<ExportServiceDefinition>;
   wasRolledBack = false;
+  readonly #waitingAdmin: Client<ClusterServiceDefinition>;
   #file: Settings;
 
   constructor(
@@ -67,11 +71,25 @@ export class SimulatedNode {
         ...options,
         joins: 'join' in file,
         rarePaths: this.rarePaths,
-        configOf: (program) => parsedConfig(program, JSON.stringify(this.#file)),
+        configOf: (program) => {
+          // The releases without this setting always act as if it were `new`.
+          const unknown = !program.knobs.has('initial_cluster_state') && { initial_cluster_state: undefined };
+          return parsedConfig(program, JSON.stringify({ ...this.#file, ...unknown }));
+        },
       },
     );
+    const { process } = this;
     this.keyValue = serviceClient(KeyValueServiceDefinition, this.process, time);
     this.admin = serviceClient(ClusterServiceDefinition, this.process, time);
+    this.#waitingAdmin = serviceClient(
+      ClusterServiceDefinition,
+      {
+        get port() {
+          return process.waitingPort;
+        },
+      },
+      time,
+    );
     this.buckets = serviceClient(BucketServiceDefinition, this.process, time);
     this.topology = serviceClient(TopologyServiceDefinition, this.process, time);
     this.probes = serviceClient(ProbeServiceDefinition, this.process, time);
@@ -102,6 +120,11 @@ export class SimulatedNode {
   start(): void {
     this.process.turnOn();
     this.process.startNow();
+  }
+
+  /** Sends one request of `kindred cluster init`. */
+  init(): Promise<InitClusterResponse> {
+    return (this.process.port === undefined ? this.#waitingAdmin : this.admin).initCluster({});
   }
 
   /** Begins a graceful shutdown. */
