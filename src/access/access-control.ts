@@ -241,7 +241,7 @@ class PresentedCaller implements CallerRights {
   }
 
   describe(): CallerDescription {
-    const { table } = this.#control;
+    const table = this.#enforcedTable() ?? this.#control.table;
     if (table === undefined) return { identity: '', roles: [], mode: 'open', problem: '' };
     const known = this.#identify(table);
     const { mode } = table;

@@ -89,6 +89,10 @@ test('callers need credentials from the first request, and in every access mode'
   const expectStrangersRejected = async (): Promise<void> => {
     expect(await statuses(node, stranger, bearer(newToken().text))).toEqual(['401 403', '401 403']);
     await expect(grpc.keyValue.get({ key: { key: Buffer.from('k') } })).rejects.toThrow(/UNAUTHENTICATED/);
+    // The console signs its user in if it sees this mode.
+    expect((await call(node.node.addresses.http, 'AccessService/WhoAmI', {}, stranger)).json).toMatchObject({
+      mode: 'ACCESS_MODE_ENFORCE',
+    });
     for (const caller of [{}, stranger])
       expect(await send(node.node.addresses.http, '/readyz', caller)).toMatchObject({ status: 200 });
   };

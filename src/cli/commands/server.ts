@@ -69,6 +69,7 @@ export function addServerCommand(program: Command, context: CommandContext): voi
       new Option('--dev-links', 'let the parent, kindred dev, cut links and slow the disk').hideHelp(),
     );
   listUnder(command, 'Cluster options:', ['--cluster-id', '--replication', '--member', '--join', '--shards']);
+  listUnder(command, 'Network options:', ['--listen', '--insecure']);
   listUnder(command, 'Log options:', ['--log-level', '--log-format']);
   command.action(async ({ nodes, shards, salvageInto, keepStale = false, ...given }: CommandFlags) => {
     const { terminal } = context;
