@@ -25,7 +25,7 @@ export interface Protection {
 const enforce = AccessMode.ACCESS_MODE_ENFORCE;
 const premise = "the backup's cluster enforced permissions";
 const keepAdvice =
-  "To restore under this cluster's current permissions instead, whoever they let read the data, add --keep-permissions";
+  "To restore under this cluster's current permissions instead, even if they are less strict, add --keep-permissions";
 
 /** Returns `undefined` if there is nothing to carry over. Throws UsageError and CallFailure. */
 export async function protectRestoredData(

@@ -137,13 +137,7 @@ export async function importRows(command: CommandRun<ImportFlags>, sources: RowS
   if (error !== undefined && totals.imported + totals.kept + totals.failed === 0 && !hasWritten())
     throw error;
   run.finish();
-  if (totals.duplicates > 0) note(duplicatesText(run, target?.blind, existing));
-  if (run.seen.isFull)
-    note(`warning: only the first ${grouped(SEEN_KEYS_MAX)} distinct keys were checked for duplicates`);
-  if (writer !== undefined && writer.possibleSiblings > 0)
-    note(
-      `${rowsText(writer.possibleSiblings)} had to be retried without a read from all replicas, and may appear as identical siblings. To merge them, run the import again when all nodes are up`,
-    );
+  for (const text of closingNotes(run, writer, target?.blind, existing)) note(text);
   command.note(summaryText(run, bucket, dryRun, performance.now() - startedMs));
   if (dryRun && interrupted.aborted) command.note('interrupted: the rest of the input was not checked');
   if (!dryRun && (interrupted.aborted || error instanceof CallFailure))
@@ -220,6 +214,22 @@ function summaryText(
   // A dry run doesn't contact the cluster.
   const caveat = dryRun && lifetimes.neverExpire > 0 ? ', unless the bucket has a default TTL' : '';
   return [...lines, `${lifetimesText(lifetimes, 'row')}${caveat}`].join('\n');
+}
+
+function closingNotes(
+  run: RowImport,
+  writer: BulkWriter | undefined,
+  blind: BlindWrite | undefined,
+  existing: ImportFlags['existing'],
+): readonly string[] {
+  const notes = run.totals.duplicates > 0 ? [duplicatesText(run, blind, existing)] : [];
+  if (run.seen.isFull)
+    notes.push(`warning: only the first ${grouped(SEEN_KEYS_MAX)} distinct keys were checked for duplicates`);
+  if (writer !== undefined && writer.possibleSiblings > 0)
+    notes.push(
+      `${rowsText(writer.possibleSiblings)} had to be retried without a read from all replicas, and may appear as identical siblings. To merge them, run the import again when all nodes are up`,
+    );
+  return notes;
 }
 
 function duplicatesText(
