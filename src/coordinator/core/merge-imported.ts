@@ -18,16 +18,17 @@ import {
   emptyClock,
   joinClocks,
   sameClock,
-  sameDot,
 } from '../../core/causality/clocks.ts';
 import { hasClosed, withoutClosed } from '../../core/causality/closed-epochs.ts';
 import {
   mayHaveSameValue,
   mergeRecords,
+  requestIndex,
   sameBody,
   sameRequest,
   type Version,
   type VersionedRecord,
+  versionOfDot,
 } from '../../core/causality/record.ts';
 import type { ConflictPolicy } from '../../core/layout/bucket.ts';
 import { snapshotDot, withRaisedCounters } from './snapshot-counters.ts';
@@ -72,7 +73,7 @@ function differingWrite(held: VersionedRecord, imported: VersionedRecord): Dot |
   const clock = joinClocks(held.clock, imported.clock);
   const known = withoutClosed(held.versions, clock);
   return withoutClosed(imported.versions, clock).find((version) => {
-    const same = known.find(({ dot }) => sameDot(dot, version.dot));
+    const same = versionOfDot(known, version.dot);
     if (same === undefined) return false;
     // A touch changes the expiry, but it also advances the record's clock.
     const hasEditedExpiry =
@@ -92,11 +93,13 @@ function forgottenWrite(held: VersionedRecord, imported: VersionedRecord): Dot |
   if (!hasClosed(held.clock)) return undefined;
   const news = held.versions.filter(({ dot }) => !covers(imported.clock, dot));
   const latest = Math.max(held.state?.changedAt ?? 0, ...news.map(({ writtenAt }) => writtenAt));
+  const withSameId = requestIndex(held.versions);
   return imported.versions.find(
     (version) =>
       version.writtenAt > latest &&
       covers(held.clock, version.dot) &&
-      !held.versions.some((other) => sameDot(other.dot, version.dot) || sameRequest(other, version)),
+      versionOfDot(held.versions, version.dot) === undefined &&
+      !withSameId(version).some((other) => sameRequest(other, version)),
   )?.dot;
 }
 

@@ -15,9 +15,10 @@
  * See `closed-epochs.ts` for clock compaction, and `request-memory.ts` for the duplicate versions that retries create.
  */
 
-import { equalBytes } from '../bytes.ts';
+import { equalBytes, mapKeyOf } from '../bytes.ts';
 import { isLiveState, lifetimesOf, mergeStates, type TypedState } from '../crdt/typed-state.ts';
 import type { ConflictPolicy } from '../layout/bucket.ts';
+import { findSorted } from '../sorted-search.ts';
 import {
   type Actor,
   compareDots,
@@ -244,13 +245,31 @@ export function versionOfRequest(record: VersionedRecord, requestId: Uint8Array)
  */
 export function distinctVersions({ versions }: Pick<VersionedRecord, 'versions'>): readonly Version[] {
   if (versions.length < 2) return versions;
-  return versions.filter(
-    (version, index) =>
-      !versions.some((other, at) => {
-        if (at === index || !sameRequest(other, version)) return false;
-        return (compareTouches(other, version) || expiryOf(other) - expiryOf(version) || index - at) > 0;
-      }),
-  );
+  const withSameId = requestIndex(versions);
+  return versions.filter((version) => {
+    const attempts = withSameId(version);
+    const index = attempts.indexOf(version);
+    return !attempts.some((other, at) => {
+      if (at === index || !sameRequest(other, version)) return false;
+      return (compareTouches(other, version) || expiryOf(other) - expiryOf(version) || index - at) > 0;
+    });
+  });
+}
+
+/** Up to this many versions are faster to scan than to index or search. An imported record can have tens of thousands. */
+const scannedVersionsMax = 16;
+
+/** Returns a function that narrows `versions` down to those that may have a version's request ID. They keep their order. */
+export function requestIndex(versions: readonly Version[]): (version: Version) => readonly Version[] {
+  if (versions.length <= scannedVersionsMax) return () => versions;
+  const groups = Map.groupBy(versions, ({ requestId }) => requestId && mapKeyOf(requestId));
+  return ({ requestId }) => (requestId && groups.get(mapKeyOf(requestId))) ?? [];
+}
+
+/** `versions` must be sorted by dot. */
+export function versionOfDot(versions: readonly Version[], dot: Dot): Version | undefined {
+  if (versions.length <= scannedVersionsMax) return versions.find((version) => sameDot(version.dot, dot));
+  return findSorted(versions, { dot }, (a, b) => compareDots(a.dot, b.dot));
 }
 
 export function expiryOf({ expiresAt }: Version): number {
@@ -273,11 +292,12 @@ export function siblingsIncluding(record: VersionedRecord, written: Dot, nowMicr
 /** Returns the versions that survive a merge: those that both records have, and those that one record hasn't seen yet. */
 function survivors(a: VersionedRecord, b: VersionedRecord): Version[] {
   const kept = a.versions.filter((version) => holds(b, version.dot) || !covers(b.clock, version.dot));
-  for (const version of b.versions) {
-    const at = kept.findIndex(({ dot }) => sameDot(dot, version.dot));
-    if (at < 0 && !covers(a.clock, version.dot)) kept.push(version);
-    else if (at >= 0 && compareCopies(version, kept[at] as Version) > 0) kept[at] = version;
+  for (let at = kept.length - 1; at >= 0; at--) {
+    const copy = versionOfDot(b.versions, (kept[at] as Version).dot);
+    if (copy !== undefined && compareCopies(copy, kept[at] as Version) > 0) kept[at] = copy;
   }
+  for (const version of b.versions)
+    if (!covers(a.clock, version.dot) && !holds(a, version.dot)) kept.push(version);
   return sortByDot(kept);
 }
 
@@ -301,7 +321,7 @@ export function sameRequest(a: Version, b: Version): boolean {
 }
 
 function holds(record: VersionedRecord, dot: Dot): boolean {
-  return record.versions.some((version) => sameDot(version.dot, dot));
+  return versionOfDot(record.versions, dot) !== undefined;
 }
 
 function sortByDot(versions: Version[]): Version[] {

@@ -13,8 +13,24 @@ import { equalBytes } from '../bytes.ts';
 import type { KnownUpdate } from '../crdt/known-update.ts';
 import type { ReplicaId } from '../identity.ts';
 import { retryWindowMs } from '../linearizable/request-history.ts';
-import { compareDots, counterOf, covers, type Dot, emptyClock, isClosed, sameDot } from './clocks.ts';
-import { changedAt, compareWritten, isReclaimed, type Version, type VersionedRecord } from './record.ts';
+import {
+  compareDots,
+  counterOf,
+  covers,
+  type Dot,
+  dotText,
+  emptyClock,
+  isClosed,
+  sameDot,
+} from './clocks.ts';
+import {
+  changedAt,
+  compareWritten,
+  isReclaimed,
+  type Version,
+  type VersionedRecord,
+  versionOfDot,
+} from './record.ts';
 
 export interface RememberedAttempt {
   readonly dot: Dot;
@@ -194,7 +210,7 @@ export class RequestHistory {
   ): void {
     for (const version of record.versions) {
       const { requestId, dot, writtenAt, touch, expirySum } = version;
-      const kept = after.versions.find((other) => sameDot(other.dot, dot));
+      const kept = versionOfDot(after.versions, dot);
       if (requestId !== undefined && this.#losesValue(version, kept)) {
         const [rival] = held.versions;
         const outrankedAt = rival && compareWritten(rival, version) > 0 ? rival.writtenAt : undefined;
@@ -238,20 +254,19 @@ function hidesWrites(record: VersionedRecord): boolean {
 export function hasUnlistedWrites(known: VersionedRecord | undefined, record: VersionedRecord): boolean {
   const clock = known?.clock ?? emptyClock;
   let unlisted = 0;
+  let touches: Set<string> | undefined;
   for (const entry of record.clock)
     if (!isClosed(entry)) unlisted += Math.max(0, entry.counter - counterOf(clock, entry));
   for (const version of record.versions) {
     if (!covers(clock, version.dot)) unlisted--;
     if (version.touch === undefined || covers(clock, version.touch.dot)) continue;
     // Several versions can share a touch, which is still one write.
-    if (firstWithTouch(record, version.touch.dot) === version) unlisted--;
+    touches ??= new Set();
+    touches.add(dotText(version.touch.dot));
   }
+  unlisted -= touches?.size ?? 0;
   for (const update of record.state?.updates ?? none) if (!covers(clock, update)) unlisted--;
   return unlisted > 0;
-}
-
-function firstWithTouch({ versions }: VersionedRecord, dot: Dot): Version | undefined {
-  return versions.find(({ touch }) => touch !== undefined && sameDot(touch.dot, dot));
 }
 
 /** Both lists are sorted by time. */

@@ -17,6 +17,7 @@ import {
   compareWritten,
   isReclaimed,
   mergeRecords,
+  requestIndex,
   sameBody,
   sameRequest,
   type Version,
@@ -103,13 +104,13 @@ export function withoutReplaced(
   requests: KeyRequests | undefined,
 ): VersionedRecord {
   if (merged.versions.length < 2) return merged;
-  const all = [...a.versions, ...b.versions];
+  const withSameId = requestIndex([...a.versions, ...b.versions]);
   let kept = merged.versions;
   const isKept = ({ dot }: Version): boolean => kept.some((other) => sameDot(other.dot, dot));
   const hasReplaced = ({ clock, versions }: VersionedRecord, version: Version, duplicate: Dot): boolean =>
     covers(clock, duplicate) && !versions.some((held) => sameRequest(held, version)) && versions.some(isKept);
   for (const version of merged.versions.toSorted(compareWritten)) {
-    const isReplaced = duplicatesOf(version, all, requests).some(
+    const isReplaced = duplicatesOf(version, withSameId(version), requests).some(
       (duplicate) =>
         kept.some((other) => covers(other.clock, duplicate) && !sameRequest(other, version)) ||
         hasReplaced(a, version, duplicate) ||
