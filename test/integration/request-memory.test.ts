@@ -4,7 +4,6 @@
 
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync, writeFileSync } from 'node:fs';
 import { request as httpRequest } from 'node:http';
 import { type ClientHttp2Session, connect, type OutgoingHttpHeaders } from 'node:http2';
 import { gzipSync } from 'node:zlib';
@@ -14,8 +13,9 @@ import { Wan } from '../../src/dev/wan.ts';
 import { decodedSize, type MessageShape, shapeOf } from '../../src/grpc-server/decoded-size.ts';
 import { registry } from '../../src/http-api/connect-protocols.ts';
 import { allocatorEnvironment } from '../support/clusters/allocator-environment.ts';
+import { statusOf, takePeakMib } from '../support/clusters/process-usage.ts';
 import { RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
-import { field, longestRequest } from '../support/grpc/large-requests.ts';
+import { field, listsOf, longestRequest } from '../support/grpc/large-requests.ts';
 import { grpcMessage } from '../support/grpc/raw-http2.ts';
 
 const mib = 2 ** 20;
@@ -80,16 +80,6 @@ function padded(rpc: Rpc): Buffer {
   ]);
 }
 
-/** Returns the path to every list and map that a message can contain. */
-function listsOf(message: DescMessage | undefined, parents: readonly DescField[] = []): DescField[][] {
-  return (message?.fields ?? []).flatMap((each) => {
-    if (parents.includes(each)) return [];
-    const path = [...parents, each];
-    const isList = each.fieldKind === 'list' || each.fieldKind === 'map';
-    return [...(isList ? [path] : []), ...(each.fieldKind === 'map' ? [] : listsOf(each.message, path))];
-  });
-}
-
 /** Starts `count` tasks, and waits until `finishing` of them have finished. */
 function times(count: number, start: () => Promise<unknown>, finishing = count): Promise<void> {
   let left = finishing;
@@ -101,12 +91,6 @@ function times(count: number, start: () => Promise<unknown>, finishing = count):
 /** Returns how many responses to wait for. Only a server stream keeps its request, and an unread pipeline makes the others wait. */
 function awaited({ kind }: Rpc): number {
   return kind === 'server_streaming' ? streamsMax : 4;
-}
-
-function statusOf(pid: number | undefined, name: string): number {
-  const [, kib] =
-    new RegExp(`^${name}:\\s*(\\d+) kB`, 'm').exec(readFileSync(`/proc/${pid}/status`, 'utf8')) ?? [];
-  return Number(kib) / 1024;
 }
 
 describe.skipIf(process.platform !== 'linux').each(['own', 'node'])('listen.http2: %s', (http2) => {
@@ -201,11 +185,7 @@ describe.skipIf(process.platform !== 'linux').each(['own', 'node'])('listen.http
     for (const session of sessions.splice(0)) session.destroy();
     const put = { key: { key: Buffer.from('k') }, value: { data: Buffer.alloc(200_000) } };
     await expect.poll(() => node.keyValue.put(put), { timeout: 60_000 }).toBeDefined();
-    // The kernel's peak includes the pages of mapped files, which the budget doesn't cover.
-    const peakMib = statusOf(node.pid, 'VmHWM') - statusOf(node.pid, 'RssFile');
-    // Reset the peak, so that only the test that caused it fails.
-    writeFileSync(`/proc/${node.pid}/clear_refs`, '5');
-    expect(peakMib).toBeLessThanOrEqual(budgetMib);
+    expect(takePeakMib(node.pid)).toBeLessThanOrEqual(budgetMib);
   }
 
   // With node:http2, the calls of one kind differ only after the transport.

@@ -1,6 +1,6 @@
 /** Encodes requests that the generated encoders would need too much memory for. */
 
-import { type DescField, ScalarType } from '@bufbuild/protobuf';
+import { type DescField, type DescMessage, ScalarType } from '@bufbuild/protobuf';
 import { BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
 
 /** Encodes a field that holds bytes, a string or a message. */
@@ -10,6 +10,25 @@ export function field(number: number, ...parts: readonly (string | Uint8Array)[]
     new BinaryWriter().tag(number, WireType.LengthDelimited).uint32(body.length).finish(),
     body,
   ]);
+}
+
+export function isList({ fieldKind }: DescField): boolean {
+  return fieldKind === 'list' || fieldKind === 'map';
+}
+
+/** Returns the path to every list and map that a message can contain. Without `entersMaps`, it skips those in the values of maps. */
+export function listsOf(
+  message: DescMessage | undefined,
+  entersMaps = false,
+  parents: readonly DescField[] = [],
+): DescField[][] {
+  return (message?.fields ?? []).flatMap((each) => {
+    const path = [...parents, each];
+    // A recursive field is listed once more, within itself.
+    if (parents.includes(each)) return entersMaps && isList(each) ? [path] : [];
+    const inner = each.fieldKind === 'map' && !entersMaps ? [] : listsOf(each.message, entersMaps, path);
+    return isList(each) ? [path, ...inner] : inner;
+  });
 }
 
 /** Returns a request of about `bytes` that has as many items as possible in the list or map at `path`. */
