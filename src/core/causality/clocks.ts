@@ -1,6 +1,7 @@
 /** Dots, actors, vector clocks and the hybrid logical clock, which together identify and order writes. */
 
 import type { ReplicaId } from '../identity.ts';
+import { lowerBound } from '../sorted-search.ts';
 
 export interface Actor {
   readonly replica: ReplicaId;
@@ -51,8 +52,17 @@ export function isClosed({ counter }: Dot): boolean {
 
 export const emptyClock: VectorClock = [];
 
+/** Up to this many entries are faster to scan than to search. An imported clock can have tens of thousands. */
+const scannedEntriesMax = 32;
+
 /** Returns the number of writes by `actor` that the clock covers. */
 export function counterOf(clock: VectorClock, actor: Actor): number {
+  if (clock.length > scannedEntriesMax) {
+    const entry = clock[lowerBound(clock, actor, compareActors)];
+    return entry?.replica === actor.replica && (entry.epoch === actor.epoch || isClosed(entry))
+      ? entry.counter
+      : 0;
+  }
   for (const entry of clock) {
     if (entry.replica !== actor.replica) continue;
     if (entry.epoch === actor.epoch) return entry.counter;
