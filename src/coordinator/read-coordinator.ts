@@ -16,6 +16,7 @@ import {
 } from '../core/consistency-level.ts';
 import { OperationError, requireLevel, tooFewUp, unmetLevel } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
+import { isReliable } from '../core/partition-state.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import type { ReadCore } from './core/read-core.ts';
 import type { DiskBypass } from './disk-bypass.ts';
@@ -265,6 +266,8 @@ function readOnce(
   // The compiler doesn't track assignments in callbacks.
   const given = response as ReplicaReadResponse | undefined;
   if (given?.kind !== 'record') return undefined;
+  // A new store may lack the key only because it hasn't synced yet.
+  if (given.bytes === undefined && !isReliable(given.state)) return undefined;
   try {
     return { record: recordOf(given) };
   } catch (error) {

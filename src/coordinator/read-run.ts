@@ -12,6 +12,7 @@ import type { Deadlines } from '../env/deadlines.ts';
 import type { Env, Timer } from '../env/env.ts';
 import { type Digest, ReadCore } from './core/read-core.ts';
 import type { ReadStep } from './core/read-options.ts';
+import { absentDigest } from './core/read-responses.ts';
 import {
   digestOfBytes,
   type MergeResponse,
@@ -196,8 +197,11 @@ export class ReadRun {
 
   #responded(node: NodeId, response: ReplicaReadResponse): void {
     if (this.#finished) return;
-    if (response.kind !== 'failed' && (response.state === 'rebuilding' || response.state === 'regional'))
-      this.#core.distrust(node, response.state);
+    if (response.kind !== 'failed' && (response.state === 'rebuilding' || response.state === 'regional')) {
+      const isAbsent =
+        response.kind === 'digest' ? response.digest === absentDigest : response.bytes === undefined;
+      this.#core.distrust(node, response.state, isAbsent);
+    }
     switch (response.kind) {
       case 'record':
         this.#record(node, response);

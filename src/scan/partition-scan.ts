@@ -10,7 +10,6 @@ import type { NodeContext } from '../context/node-context.ts';
 import { mapKeyOf } from '../core/bytes.ts';
 import type { AcceptorGroups } from '../core/cluster-map/acceptor-groups.ts';
 import {
-  areMajorities,
   countIn,
   lackingGroup,
   mostResponses,
@@ -178,7 +177,7 @@ export class PartitionScan<Read> {
   #groupsOf({ groups, areVoters }: ScannedOwners): readonly ResponseGroup[] {
     const { replicas } = this.#content;
     if (replicas?.allowsIncomplete !== true) {
-      const acceptsAny = replicas === undefined && (areVoters === true || !areMajorities(groups));
+      const acceptsAny = replicas === undefined && areVoters === true;
       return this.#lacking.size === 0 || acceptsAny
         ? groups
         : completeGroups(groups, this.#isLacking, this.#isUp);

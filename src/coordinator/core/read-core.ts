@@ -50,6 +50,8 @@ export class ReadCore {
   #distrustedBits = 0;
   /** The distrusted replicas on which their own region's quorum can rely. */
   #regionalBits = 0;
+  /** The distrusted replicas that have no record of the key. */
+  #absentBits = 0;
   /** In order of arrival. A short array is several times cheaper than a Map. */
   #responses: Response[] = [];
   /** This field and the next three are allocated lazily, because most reads don't need them. */
@@ -102,7 +104,8 @@ export class ReadCore {
   }
 
   /** Notes that a replica may have lost writes that it acknowledged. Call this before passing its response. */
-  distrust(node: NodeId, state: 'rebuilding' | 'regional'): void {
+  distrust(node: NodeId, state: 'rebuilding' | 'regional', isAbsent: boolean): void {
+    if (isAbsent) this.#absentBits |= this.#bitOf(node);
     this.#distrustedBits |= this.#bitOf(node);
     if (state === 'regional') this.#regionalBits |= this.#bitOf(node);
   }
@@ -164,7 +167,7 @@ export class ReadCore {
   /** Returns whether enough intact replicas in each group have responded. */
   hasResponses(groups: readonly ResponseGroup[]): boolean {
     const hasResponded = (node: NodeId): boolean => this.#hasResponded(node);
-    return groups.every((group) => meetsGroup(group, countIn(group, hasResponded), this.#trustedIn(group)));
+    return groups.every((group) => this.#meets(group, countIn(group, hasResponded), this.#respondedBits));
   }
 
   /** Returns whether the replica's record equals the record merged from all responses. */
@@ -371,6 +374,13 @@ export class ReadCore {
     return countIn(group, (node) => (trusted & this.#bitOf(node)) !== 0);
   }
 
+  /** At any level, replicas that may have lost the key can show that it is absent only if all replicas respond. */
+  #meets(group: ResponseGroup, responded: number, bits: number): boolean {
+    const trusted = this.#trustedIn(group, bits);
+    const mayBeLost = trusted === 0 && group.responses > 0 && (bits & ~this.#absentBits) === 0;
+    return mayBeLost ? responded === group.nodes.length : meetsGroup(group, responded, trusted);
+  }
+
   #merge(): Held {
     this.#merged ??= mergeResponses(this.#responses, this.#options);
     return this.#merged;
@@ -428,7 +438,7 @@ export class ReadCore {
     const group = this.#groups[at] as ResponseGroup;
     const inGroup = bits & this.#bitsOfGroup(at);
     if (this.#distrustedBits === 0) return countBits(inGroup) < group.responses;
-    return !meetsGroup(group, countBits(inGroup), this.#trustedIn(group, inGroup));
+    return !this.#meets(group, countBits(inGroup), inGroup);
   }
 
   #bitsOfGroup(at: number): number {

@@ -303,7 +303,7 @@ test('a founding keeps the UID that a voter accepted before the proposer crashed
   expect(vote).toContain(identityOf(cluster, 'n3').foundingRecord?.clusterUid);
 });
 
-test.for(['quorum'] as const)(
+test.for(['quorum', 'one'] as const)(
   'two wiped replicas never report a key as absent at the level %s',
   async (level) => {
     const cluster = await SimulatedCluster.start({ nodes: 5 });
@@ -314,6 +314,10 @@ test.for(['quorum'] as const)(
     await cluster.start(...wiped);
     await cluster.advance(20_000);
     for (const { id } of cluster.running) await expect(cluster.get(id, 'key', at(level))).rejects.toThrow();
+    const { keyValue } = cluster.node(wiped[0] as string);
+    await expect(
+      collect(keyValue.scan({ range: { prefix: Buffer.from('key') }, ...at(level) })),
+    ).rejects.toThrow();
     await cluster.start(survivor);
     for (const id of wiped)
       expect(await cluster.eventually(() => cluster.get(id, 'key', at(level)))).toEqual(['value']);
