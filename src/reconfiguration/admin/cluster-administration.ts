@@ -12,6 +12,7 @@
  */
 
 import type { AccessChange } from '../../access/core/change-access.ts';
+import { splitHostProblem } from '../../config/shared-hosts.ts';
 import type { NodeContext } from '../../context/node-context.ts';
 import type { AccessPolicy } from '../../core/cluster-map/access-policy.ts';
 import {
@@ -22,6 +23,7 @@ import {
   targetOf,
 } from '../../core/cluster-map/cluster-map.ts';
 import { clusterRecoveryAdvice } from '../../core/cluster-map/recovery-advice.ts';
+import { machineEntries } from '../../core/cluster-map/shards.ts';
 import { type Electorate, nextElectorate } from '../../core/cluster-map/voters.ts';
 import type { DiskLevels } from '../../core/disk-reserve.ts';
 import { OperationError } from '../../core/failure.ts';
@@ -115,6 +117,8 @@ export class ClusterAdministration {
     const planned = planChange(layout.locatedMap, request, layout.hash64);
     if (planned.kind === 'rejected') return planned;
     const { next, moves } = planned;
+    const split = splitHostProblem(machineEntries(next.members), machineEntries(layout.members));
+    if (split !== undefined) return rejected('request', split);
     const lost = request.lost ?? [];
     const obstacle = lostRegionsProblem(this.#deps, wish, lost);
     if (obstacle !== undefined) return obstacle;

@@ -4,8 +4,15 @@
  */
 
 import type { Config } from '../../config/config.ts';
-import { type ClusterMap, decodeMap, memberIdsOf } from '../../core/cluster-map/cluster-map.ts';
+import { splitHostProblem } from '../../config/shared-hosts.ts';
+import {
+  type ClusterMap,
+  decodeMap,
+  type MapMember,
+  memberIdsOf,
+} from '../../core/cluster-map/cluster-map.ts';
 import { decodeAddress } from '../../core/cluster-map/member-address.ts';
+import { machineEntries } from '../../core/cluster-map/shards.ts';
 import { decodeFoundingRecord, type FoundingRecord } from '../../core/cluster-uid.ts';
 import { newestFormat } from '../../core/format-numbers.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
@@ -143,7 +150,7 @@ export class ClusterSearch {
     if (step.kind === 'enter') return step.offer;
     if (step.kind === 'conflict') return this.#report(conflictText(step.nodes), problems);
     if (!this.#mayFound) {
-      const obstacle = this.#initObstacle(problems);
+      const obstacle = zoneObstacle(layout.members) ?? this.#initObstacle(problems);
       if (isRequested && obstacle === undefined) return await this.#found(votes);
       return this.#report(obstacle ?? awaitingInitText, problems);
     }
@@ -368,6 +375,11 @@ function respond(stream: FrameStream, response: Partial<WaitResponse>): void {
 
 const awaitingInitText =
   'the node has no data, and is waiting for "kindred cluster init" to found a new cluster. If the cluster already exists, start this node with --join and the address of a member instead';
+
+function zoneObstacle(members: readonly MapMember[]): string | undefined {
+  const problem = splitHostProblem(machineEntries(members));
+  return problem && `the node has no data, and cannot found a cluster in which ${problem}`;
+}
 
 function conflictText(nodes: readonly NodeId[]): string {
   return `the node has no data, and ${nodes.join(' and ')} belong to different clusters. Stop the one that this node should not join`;

@@ -323,3 +323,23 @@ test.for(['quorum', 'one'] as const)(
       expect(await cluster.eventually(() => cluster.get(id, 'key', at(level)))).toEqual(['value']);
   },
 );
+
+test('neither a founding nor a plan puts the nodes of one host in different zones', async () => {
+  const second = { id: 'n2', host: 'n1', client_port: 7401, peer_port: 7501, http_port: 7601 };
+  const cluster = new SimulatedCluster({ nodes: 1, ...byDefault });
+  const n1 = cluster.node('n1');
+  n1.configure({ members: [{ id: 'n1', host: 'n1' }, second] });
+  n1.start();
+  await cluster.advance(10_000);
+  await expect(n1.init()).rejects.toThrow('n1, n2 share the host n1');
+
+  await cluster.kill('n1');
+  n1.configure({ members: [{ id: 'n1', host: 'n1' }] });
+  n1.start();
+  await cluster.eventually(() => n1.init());
+  await cluster.start('n1');
+  cluster.addMachine('n2', { join: [{ host: 'n1' }], members: [second] }).start();
+  await cluster.eventually(() =>
+    expect(n1.admin.planChange({ add: ['n2'] })).rejects.toThrow('n1, n2 share the host n1'),
+  );
+});
