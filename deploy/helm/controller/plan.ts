@@ -65,7 +65,7 @@ export function planFounding(
 ): FoundingStep {
   if (wasFounded || pods.some(({ phase }) => phase === 'ready')) return { kind: 'founded' };
   if (!isInstall) return { kind: 'ask' };
-  // Volumes outlive a release, so a pod that hasn't started may have the data of an earlier installation.
+  // Every member must confirm that it is empty, because its volume may have outlived an earlier installation.
   const late = initialPods.filter((id) => !pods.some(({ name, hasStarted }) => name === id && hasStarted));
   return late.length === 0 ? { kind: 'found' } : { kind: 'wait', pods: late };
 }
