@@ -181,7 +181,7 @@ describe.skipIf(process.platform !== 'linux')(`seed ${seed}`, () => {
 
   afterAll(() => cluster[Symbol.asyncDispose]());
 
-  test.for(cases)('$name', async (each) => {
+  test.for(cases.map((each) => [each.name, each] as const))('%s', async ([, each]) => {
     const random = new SeededRandom(seed + cases.indexOf(each));
     const outerLists = each.path.filter(isList).slice(0, -1);
     const single = outerLists.map(() => 1);
