@@ -29,7 +29,7 @@ const decodedBytesMax = 32 * mib;
  * A request may cost a multiple of reading it, plus a multiple of the control. One that is accepted also runs thousands of operations or
  * stores megabytes. The costliest requests need about half of this.
  */
-const factors = { rejected: { reads: 4, controls: 5 }, accepted: { reads: 20, controls: 20 } };
+const factors = { rejected: { reads: 3, controls: 3 }, accepted: { reads: 20, controls: 20 } };
 /** Compilation and garbage collection only add time, so a request passes if any of its attempts does. */
 const attempts = 3;
 const nameLength = 5;
