@@ -65,6 +65,12 @@ export const testGroups: readonly TestGroup[] = [
     gate: [lockFile, releaseList, 'src/storage/'],
   },
   { name: 'request-memory', job: 'server', paths: integration('request-memory'), gate: transport },
+  {
+    name: 'request-cost',
+    job: 'server',
+    paths: integration('request-cost'),
+    gate: ['proto/kindred/v1/', 'src/core/crdt/', 'src/grpc-server/', 'src/key-value/', 'src/transfer/'],
+  },
   { name: 'bank', job: 'durability', paths: integration('bank'), gate: ['src/transaction/journal/'] },
   { name: 'survival', job: 'durability', paths: integration('survival'), needs: otherClients },
   {
