@@ -198,7 +198,100 @@ func (x ClusterChange_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ClusterChange_State.Descriptor instead.
 func (ClusterChange_State) EnumDescriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{18, 0}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{20, 0}
+}
+
+// A request to found the cluster.
+type InitClusterRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InitClusterRequest) Reset() {
+	*x = InitClusterRequest{}
+	mi := &file_kindred_v1_cluster_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InitClusterRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InitClusterRequest) ProtoMessage() {}
+
+func (x *InitClusterRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_cluster_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InitClusterRequest.ProtoReflect.Descriptor instead.
+func (*InitClusterRequest) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{0}
+}
+
+// The result of a request to found the cluster.
+type InitClusterResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The cluster's name.
+	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// True if the node has just founded a new, empty cluster, and is about to serve it. False if the node already belongs
+	// to a cluster.
+	Founded       bool `protobuf:"varint,2,opt,name=founded,proto3" json:"founded,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InitClusterResponse) Reset() {
+	*x = InitClusterResponse{}
+	mi := &file_kindred_v1_cluster_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InitClusterResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InitClusterResponse) ProtoMessage() {}
+
+func (x *InitClusterResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_cluster_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InitClusterResponse.ProtoReflect.Descriptor instead.
+func (*InitClusterResponse) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *InitClusterResponse) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *InitClusterResponse) GetFounded() bool {
+	if x != nil {
+		return x.Founded
+	}
+	return false
 }
 
 // A request to plan a membership change. At least one of `add`, `remove`, `replace`, `weights`, `zones`, `name_region`,
@@ -242,7 +335,7 @@ type PlanChangeRequest struct {
 
 func (x *PlanChangeRequest) Reset() {
 	*x = PlanChangeRequest{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[0]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -254,7 +347,7 @@ func (x *PlanChangeRequest) String() string {
 func (*PlanChangeRequest) ProtoMessage() {}
 
 func (x *PlanChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[0]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -267,7 +360,7 @@ func (x *PlanChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanChangeRequest.ProtoReflect.Descriptor instead.
 func (*PlanChangeRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{0}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *PlanChangeRequest) GetAdd() []string {
@@ -365,7 +458,7 @@ type RegionCopies struct {
 
 func (x *RegionCopies) Reset() {
 	*x = RegionCopies{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[1]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -377,7 +470,7 @@ func (x *RegionCopies) String() string {
 func (*RegionCopies) ProtoMessage() {}
 
 func (x *RegionCopies) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[1]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -390,7 +483,7 @@ func (x *RegionCopies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionCopies.ProtoReflect.Descriptor instead.
 func (*RegionCopies) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{1}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *RegionCopies) GetRegions() map[string]uint32 {
@@ -427,7 +520,7 @@ type RegionLoss struct {
 
 func (x *RegionLoss) Reset() {
 	*x = RegionLoss{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[2]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -439,7 +532,7 @@ func (x *RegionLoss) String() string {
 func (*RegionLoss) ProtoMessage() {}
 
 func (x *RegionLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[2]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -452,7 +545,7 @@ func (x *RegionLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionLoss.ProtoReflect.Descriptor instead.
 func (*RegionLoss) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{2}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RegionLoss) GetRegion() string {
@@ -518,7 +611,7 @@ type Replacement struct {
 
 func (x *Replacement) Reset() {
 	*x = Replacement{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[3]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -530,7 +623,7 @@ func (x *Replacement) String() string {
 func (*Replacement) ProtoMessage() {}
 
 func (x *Replacement) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[3]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -543,7 +636,7 @@ func (x *Replacement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replacement.ProtoReflect.Descriptor instead.
 func (*Replacement) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{3}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Replacement) GetOldId() string {
@@ -571,7 +664,7 @@ type PlanChangeResponse struct {
 
 func (x *PlanChangeResponse) Reset() {
 	*x = PlanChangeResponse{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[4]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -583,7 +676,7 @@ func (x *PlanChangeResponse) String() string {
 func (*PlanChangeResponse) ProtoMessage() {}
 
 func (x *PlanChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[4]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -596,7 +689,7 @@ func (x *PlanChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanChangeResponse.ProtoReflect.Descriptor instead.
 func (*PlanChangeResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PlanChangeResponse) GetPlan() *ChangePlan {
@@ -632,7 +725,7 @@ type ChangePlan struct {
 
 func (x *ChangePlan) Reset() {
 	*x = ChangePlan{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[5]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -644,7 +737,7 @@ func (x *ChangePlan) String() string {
 func (*ChangePlan) ProtoMessage() {}
 
 func (x *ChangePlan) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[5]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -657,7 +750,7 @@ func (x *ChangePlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePlan.ProtoReflect.Descriptor instead.
 func (*ChangePlan) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ChangePlan) GetId() string {
@@ -733,7 +826,7 @@ type PlannedMember struct {
 
 func (x *PlannedMember) Reset() {
 	*x = PlannedMember{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[6]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -745,7 +838,7 @@ func (x *PlannedMember) String() string {
 func (*PlannedMember) ProtoMessage() {}
 
 func (x *PlannedMember) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[6]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -758,7 +851,7 @@ func (x *PlannedMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedMember.ProtoReflect.Descriptor instead.
 func (*PlannedMember) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PlannedMember) GetId() string {
@@ -800,7 +893,7 @@ type ApplyChangeRequest struct {
 
 func (x *ApplyChangeRequest) Reset() {
 	*x = ApplyChangeRequest{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[7]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -812,7 +905,7 @@ func (x *ApplyChangeRequest) String() string {
 func (*ApplyChangeRequest) ProtoMessage() {}
 
 func (x *ApplyChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[7]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -825,7 +918,7 @@ func (x *ApplyChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyChangeRequest.ProtoReflect.Descriptor instead.
 func (*ApplyChangeRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ApplyChangeRequest) GetPlanId() string {
@@ -849,7 +942,7 @@ type ApplyChangeResponse struct {
 
 func (x *ApplyChangeResponse) Reset() {
 	*x = ApplyChangeResponse{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[8]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -861,7 +954,7 @@ func (x *ApplyChangeResponse) String() string {
 func (*ApplyChangeResponse) ProtoMessage() {}
 
 func (x *ApplyChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[8]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -874,7 +967,7 @@ func (x *ApplyChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyChangeResponse.ProtoReflect.Descriptor instead.
 func (*ApplyChangeResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ApplyChangeResponse) GetMapNumber() uint64 {
@@ -902,7 +995,7 @@ type AbortChangeRequest struct {
 
 func (x *AbortChangeRequest) Reset() {
 	*x = AbortChangeRequest{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[9]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -914,7 +1007,7 @@ func (x *AbortChangeRequest) String() string {
 func (*AbortChangeRequest) ProtoMessage() {}
 
 func (x *AbortChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[9]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -927,7 +1020,7 @@ func (x *AbortChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortChangeRequest.ProtoReflect.Descriptor instead.
 func (*AbortChangeRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AbortChangeRequest) GetLost() []string {
@@ -948,7 +1041,7 @@ type AbortChangeResponse struct {
 
 func (x *AbortChangeResponse) Reset() {
 	*x = AbortChangeResponse{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[10]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -960,7 +1053,7 @@ func (x *AbortChangeResponse) String() string {
 func (*AbortChangeResponse) ProtoMessage() {}
 
 func (x *AbortChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[10]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -973,7 +1066,7 @@ func (x *AbortChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortChangeResponse.ProtoReflect.Descriptor instead.
 func (*AbortChangeResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AbortChangeResponse) GetMapNumber() uint64 {
@@ -999,7 +1092,7 @@ type RecoverClusterRequest struct {
 
 func (x *RecoverClusterRequest) Reset() {
 	*x = RecoverClusterRequest{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[11]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1011,7 +1104,7 @@ func (x *RecoverClusterRequest) String() string {
 func (*RecoverClusterRequest) ProtoMessage() {}
 
 func (x *RecoverClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[11]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1024,7 +1117,7 @@ func (x *RecoverClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverClusterRequest.ProtoReflect.Descriptor instead.
 func (*RecoverClusterRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RecoverClusterRequest) GetLost() []string {
@@ -1069,7 +1162,7 @@ type RecoverClusterResponse struct {
 
 func (x *RecoverClusterResponse) Reset() {
 	*x = RecoverClusterResponse{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[12]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1081,7 +1174,7 @@ func (x *RecoverClusterResponse) String() string {
 func (*RecoverClusterResponse) ProtoMessage() {}
 
 func (x *RecoverClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[12]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1094,7 +1187,7 @@ func (x *RecoverClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverClusterResponse.ProtoReflect.Descriptor instead.
 func (*RecoverClusterResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RecoverClusterResponse) GetMapNumber() uint64 {
@@ -1148,7 +1241,7 @@ type GetClusterStatusRequest struct {
 
 func (x *GetClusterStatusRequest) Reset() {
 	*x = GetClusterStatusRequest{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[13]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1160,7 +1253,7 @@ func (x *GetClusterStatusRequest) String() string {
 func (*GetClusterStatusRequest) ProtoMessage() {}
 
 func (x *GetClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[13]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1173,7 +1266,7 @@ func (x *GetClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 // The membership status.
@@ -1187,7 +1280,7 @@ type GetClusterStatusResponse struct {
 
 func (x *GetClusterStatusResponse) Reset() {
 	*x = GetClusterStatusResponse{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[14]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1199,7 +1292,7 @@ func (x *GetClusterStatusResponse) String() string {
 func (*GetClusterStatusResponse) ProtoMessage() {}
 
 func (x *GetClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[14]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1212,7 +1305,7 @@ func (x *GetClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetClusterStatusResponse) GetStatus() *ClusterStatus {
@@ -1247,7 +1340,7 @@ type ClusterStatus struct {
 
 func (x *ClusterStatus) Reset() {
 	*x = ClusterStatus{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[15]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1259,7 +1352,7 @@ func (x *ClusterStatus) String() string {
 func (*ClusterStatus) ProtoMessage() {}
 
 func (x *ClusterStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[15]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1272,7 +1365,7 @@ func (x *ClusterStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatus.ProtoReflect.Descriptor instead.
 func (*ClusterStatus) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ClusterStatus) GetClusterId() string {
@@ -1357,7 +1450,7 @@ type ClusterMember struct {
 
 func (x *ClusterMember) Reset() {
 	*x = ClusterMember{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[16]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1369,7 +1462,7 @@ func (x *ClusterMember) String() string {
 func (*ClusterMember) ProtoMessage() {}
 
 func (x *ClusterMember) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[16]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1382,7 +1475,7 @@ func (x *ClusterMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMember.ProtoReflect.Descriptor instead.
 func (*ClusterMember) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ClusterMember) GetId() string {
@@ -1481,7 +1574,7 @@ type MemberProgress struct {
 
 func (x *MemberProgress) Reset() {
 	*x = MemberProgress{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[17]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1493,7 +1586,7 @@ func (x *MemberProgress) String() string {
 func (*MemberProgress) ProtoMessage() {}
 
 func (x *MemberProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[17]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1506,7 +1599,7 @@ func (x *MemberProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberProgress.ProtoReflect.Descriptor instead.
 func (*MemberProgress) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *MemberProgress) GetDone() bool {
@@ -1564,7 +1657,7 @@ type ClusterChange struct {
 
 func (x *ClusterChange) Reset() {
 	*x = ClusterChange{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[18]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1576,7 +1669,7 @@ func (x *ClusterChange) String() string {
 func (*ClusterChange) ProtoMessage() {}
 
 func (x *ClusterChange) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[18]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1589,7 +1682,7 @@ func (x *ClusterChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterChange.ProtoReflect.Descriptor instead.
 func (*ClusterChange) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ClusterChange) GetState() ClusterChange_State {
@@ -1646,7 +1739,7 @@ type BucketCopies struct {
 
 func (x *BucketCopies) Reset() {
 	*x = BucketCopies{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[19]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1658,7 +1751,7 @@ func (x *BucketCopies) String() string {
 func (*BucketCopies) ProtoMessage() {}
 
 func (x *BucketCopies) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[19]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1671,7 +1764,7 @@ func (x *BucketCopies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketCopies.ProtoReflect.Descriptor instead.
 func (*BucketCopies) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *BucketCopies) GetName() string {
@@ -1725,7 +1818,7 @@ type CreateBucketRequest struct {
 
 func (x *CreateBucketRequest) Reset() {
 	*x = CreateBucketRequest{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[20]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1737,7 +1830,7 @@ func (x *CreateBucketRequest) String() string {
 func (*CreateBucketRequest) ProtoMessage() {}
 
 func (x *CreateBucketRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[20]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1750,7 +1843,7 @@ func (x *CreateBucketRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateBucketRequest.ProtoReflect.Descriptor instead.
 func (*CreateBucketRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CreateBucketRequest) GetName() string {
@@ -1778,7 +1871,7 @@ type CreateBucketResponse struct {
 
 func (x *CreateBucketResponse) Reset() {
 	*x = CreateBucketResponse{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[21]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1790,7 +1883,7 @@ func (x *CreateBucketResponse) String() string {
 func (*CreateBucketResponse) ProtoMessage() {}
 
 func (x *CreateBucketResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[21]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1803,7 +1896,7 @@ func (x *CreateBucketResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateBucketResponse.ProtoReflect.Descriptor instead.
 func (*CreateBucketResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CreateBucketResponse) GetMapNumber() uint64 {
@@ -1829,7 +1922,7 @@ type UpdateBucketRequest struct {
 
 func (x *UpdateBucketRequest) Reset() {
 	*x = UpdateBucketRequest{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[22]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1841,7 +1934,7 @@ func (x *UpdateBucketRequest) String() string {
 func (*UpdateBucketRequest) ProtoMessage() {}
 
 func (x *UpdateBucketRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[22]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1854,7 +1947,7 @@ func (x *UpdateBucketRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateBucketRequest.ProtoReflect.Descriptor instead.
 func (*UpdateBucketRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *UpdateBucketRequest) GetName() string {
@@ -1885,7 +1978,7 @@ type UpdateBucketResponse struct {
 
 func (x *UpdateBucketResponse) Reset() {
 	*x = UpdateBucketResponse{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[23]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1897,7 +1990,7 @@ func (x *UpdateBucketResponse) String() string {
 func (*UpdateBucketResponse) ProtoMessage() {}
 
 func (x *UpdateBucketResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[23]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1910,7 +2003,7 @@ func (x *UpdateBucketResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateBucketResponse.ProtoReflect.Descriptor instead.
 func (*UpdateBucketResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *UpdateBucketResponse) GetMapNumber() uint64 {
@@ -1938,7 +2031,7 @@ type DeleteBucketRequest struct {
 
 func (x *DeleteBucketRequest) Reset() {
 	*x = DeleteBucketRequest{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[24]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1950,7 +2043,7 @@ func (x *DeleteBucketRequest) String() string {
 func (*DeleteBucketRequest) ProtoMessage() {}
 
 func (x *DeleteBucketRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[24]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1963,7 +2056,7 @@ func (x *DeleteBucketRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteBucketRequest.ProtoReflect.Descriptor instead.
 func (*DeleteBucketRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DeleteBucketRequest) GetName() string {
@@ -1984,7 +2077,7 @@ type DeleteBucketResponse struct {
 
 func (x *DeleteBucketResponse) Reset() {
 	*x = DeleteBucketResponse{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[25]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1996,7 +2089,7 @@ func (x *DeleteBucketResponse) String() string {
 func (*DeleteBucketResponse) ProtoMessage() {}
 
 func (x *DeleteBucketResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[25]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2009,7 +2102,7 @@ func (x *DeleteBucketResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteBucketResponse.ProtoReflect.Descriptor instead.
 func (*DeleteBucketResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DeleteBucketResponse) GetMapNumber() uint64 {
@@ -2034,7 +2127,7 @@ type ExportConfigurationRequest struct {
 
 func (x *ExportConfigurationRequest) Reset() {
 	*x = ExportConfigurationRequest{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[26]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2046,7 +2139,7 @@ func (x *ExportConfigurationRequest) String() string {
 func (*ExportConfigurationRequest) ProtoMessage() {}
 
 func (x *ExportConfigurationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[26]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2059,7 +2152,7 @@ func (x *ExportConfigurationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportConfigurationRequest.ProtoReflect.Descriptor instead.
 func (*ExportConfigurationRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ExportConfigurationRequest) GetConfirm() bool {
@@ -2096,7 +2189,7 @@ type ExportConfigurationResponse struct {
 
 func (x *ExportConfigurationResponse) Reset() {
 	*x = ExportConfigurationResponse{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[27]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2108,7 +2201,7 @@ func (x *ExportConfigurationResponse) String() string {
 func (*ExportConfigurationResponse) ProtoMessage() {}
 
 func (x *ExportConfigurationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[27]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2121,7 +2214,7 @@ func (x *ExportConfigurationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportConfigurationResponse.ProtoReflect.Descriptor instead.
 func (*ExportConfigurationResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ExportConfigurationResponse) GetConfiguration() string {
@@ -2155,11 +2248,12 @@ func (x *ExportConfigurationResponse) GetClusterUid() string {
 // A request to skip the revisions that another cluster has used.
 type AdvanceRevisionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The bucket that you are about to restore. It doesn't have to exist yet. Default: the `default` bucket.
+	// Ignored, because the call affects all buckets.
 	Bucket string `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	// The highest revision that you know of, such as the other cluster's `ExportConfigurationResponse.recent_revision`.
 	// The cluster adds a safety margin to this number. It also enforces a minimum that is based on the current time.
 	// Default: 0, in which case only the time-based minimum applies.
+	// The call rejects a number above about 4.2e15.
 	MinRevision   uint64 `protobuf:"varint,2,opt,name=min_revision,json=minRevision,proto3" json:"min_revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2167,7 +2261,7 @@ type AdvanceRevisionsRequest struct {
 
 func (x *AdvanceRevisionsRequest) Reset() {
 	*x = AdvanceRevisionsRequest{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[28]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2179,7 +2273,7 @@ func (x *AdvanceRevisionsRequest) String() string {
 func (*AdvanceRevisionsRequest) ProtoMessage() {}
 
 func (x *AdvanceRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[28]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2192,7 +2286,7 @@ func (x *AdvanceRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AdvanceRevisionsRequest) GetBucket() string {
@@ -2212,8 +2306,7 @@ func (x *AdvanceRevisionsRequest) GetMinRevision() uint64 {
 // The result of advancing the revisions.
 type AdvanceRevisionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The new lower bound: every future revision is greater than this number. The bound is capped at about 3.9e15, even
-	// if `min_revision` is higher.
+	// The new lower bound: every future revision is greater than this number.
 	RevisionFloor uint64 `protobuf:"varint,1,opt,name=revision_floor,json=revisionFloor,proto3" json:"revision_floor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2221,7 +2314,7 @@ type AdvanceRevisionsResponse struct {
 
 func (x *AdvanceRevisionsResponse) Reset() {
 	*x = AdvanceRevisionsResponse{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[29]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2233,7 +2326,7 @@ func (x *AdvanceRevisionsResponse) String() string {
 func (*AdvanceRevisionsResponse) ProtoMessage() {}
 
 func (x *AdvanceRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[29]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2246,7 +2339,7 @@ func (x *AdvanceRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AdvanceRevisionsResponse) GetRevisionFloor() uint64 {
@@ -2261,7 +2354,12 @@ var File_kindred_v1_cluster_proto protoreflect.FileDescriptor
 const file_kindred_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x18kindred/v1/cluster.proto\x12\n" +
-	"kindred.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x16kindred/v1/types.proto\"\xd1\x05\n" +
+	"kindred.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x16kindred/v1/types.proto\"\x14\n" +
+	"\x12InitClusterRequest\"N\n" +
+	"\x13InitClusterResponse\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x18\n" +
+	"\afounded\x18\x02 \x01(\bR\afounded\"\xd1\x05\n" +
 	"\x11PlanChangeRequest\x12\x10\n" +
 	"\x03add\x18\x01 \x03(\tR\x03add\x12\x16\n" +
 	"\x06remove\x18\x02 \x03(\tR\x06remove\x121\n" +
@@ -2461,8 +2559,9 @@ const file_kindred_v1_cluster_proto_rawDesc = "" +
 	"\x13MEMBER_STATE_MEMBER\x10\x01\x12\x18\n" +
 	"\x14MEMBER_STATE_WAITING\x10\x02\x12\x18\n" +
 	"\x14MEMBER_STATE_JOINING\x10\x03\x12\x18\n" +
-	"\x14MEMBER_STATE_LEAVING\x10\x042\xf5\x06\n" +
-	"\x0eClusterService\x12K\n" +
+	"\x14MEMBER_STATE_LEAVING\x10\x042\xc5\a\n" +
+	"\x0eClusterService\x12N\n" +
+	"\vInitCluster\x12\x1e.kindred.v1.InitClusterRequest\x1a\x1f.kindred.v1.InitClusterResponse\x12K\n" +
 	"\n" +
 	"PlanChange\x12\x1d.kindred.v1.PlanChangeRequest\x1a\x1e.kindred.v1.PlanChangeResponse\x12N\n" +
 	"\vApplyChange\x12\x1e.kindred.v1.ApplyChangeRequest\x1a\x1f.kindred.v1.ApplyChangeResponse\x12N\n" +
@@ -2491,98 +2590,102 @@ func file_kindred_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_kindred_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_kindred_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_kindred_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_kindred_v1_cluster_proto_goTypes = []any{
 	(ChangeStep)(0),                     // 0: kindred.v1.ChangeStep
 	(MemberState)(0),                    // 1: kindred.v1.MemberState
 	(ClusterChange_State)(0),            // 2: kindred.v1.ClusterChange.State
-	(*PlanChangeRequest)(nil),           // 3: kindred.v1.PlanChangeRequest
-	(*RegionCopies)(nil),                // 4: kindred.v1.RegionCopies
-	(*RegionLoss)(nil),                  // 5: kindred.v1.RegionLoss
-	(*Replacement)(nil),                 // 6: kindred.v1.Replacement
-	(*PlanChangeResponse)(nil),          // 7: kindred.v1.PlanChangeResponse
-	(*ChangePlan)(nil),                  // 8: kindred.v1.ChangePlan
-	(*PlannedMember)(nil),               // 9: kindred.v1.PlannedMember
-	(*ApplyChangeRequest)(nil),          // 10: kindred.v1.ApplyChangeRequest
-	(*ApplyChangeResponse)(nil),         // 11: kindred.v1.ApplyChangeResponse
-	(*AbortChangeRequest)(nil),          // 12: kindred.v1.AbortChangeRequest
-	(*AbortChangeResponse)(nil),         // 13: kindred.v1.AbortChangeResponse
-	(*RecoverClusterRequest)(nil),       // 14: kindred.v1.RecoverClusterRequest
-	(*RecoverClusterResponse)(nil),      // 15: kindred.v1.RecoverClusterResponse
-	(*GetClusterStatusRequest)(nil),     // 16: kindred.v1.GetClusterStatusRequest
-	(*GetClusterStatusResponse)(nil),    // 17: kindred.v1.GetClusterStatusResponse
-	(*ClusterStatus)(nil),               // 18: kindred.v1.ClusterStatus
-	(*ClusterMember)(nil),               // 19: kindred.v1.ClusterMember
-	(*MemberProgress)(nil),              // 20: kindred.v1.MemberProgress
-	(*ClusterChange)(nil),               // 21: kindred.v1.ClusterChange
-	(*BucketCopies)(nil),                // 22: kindred.v1.BucketCopies
-	(*CreateBucketRequest)(nil),         // 23: kindred.v1.CreateBucketRequest
-	(*CreateBucketResponse)(nil),        // 24: kindred.v1.CreateBucketResponse
-	(*UpdateBucketRequest)(nil),         // 25: kindred.v1.UpdateBucketRequest
-	(*UpdateBucketResponse)(nil),        // 26: kindred.v1.UpdateBucketResponse
-	(*DeleteBucketRequest)(nil),         // 27: kindred.v1.DeleteBucketRequest
-	(*DeleteBucketResponse)(nil),        // 28: kindred.v1.DeleteBucketResponse
-	(*ExportConfigurationRequest)(nil),  // 29: kindred.v1.ExportConfigurationRequest
-	(*ExportConfigurationResponse)(nil), // 30: kindred.v1.ExportConfigurationResponse
-	(*AdvanceRevisionsRequest)(nil),     // 31: kindred.v1.AdvanceRevisionsRequest
-	(*AdvanceRevisionsResponse)(nil),    // 32: kindred.v1.AdvanceRevisionsResponse
-	nil,                                 // 33: kindred.v1.PlanChangeRequest.WeightsEntry
-	nil,                                 // 34: kindred.v1.PlanChangeRequest.ZonesEntry
-	nil,                                 // 35: kindred.v1.PlanChangeRequest.CopiesEntry
-	nil,                                 // 36: kindred.v1.RegionCopies.RegionsEntry
-	nil,                                 // 37: kindred.v1.CreateBucketRequest.SettingsEntry
-	nil,                                 // 38: kindred.v1.UpdateBucketRequest.SettingsEntry
-	(ConsistencyLevel)(0),               // 39: kindred.v1.ConsistencyLevel
-	(*durationpb.Duration)(nil),         // 40: google.protobuf.Duration
+	(*InitClusterRequest)(nil),          // 3: kindred.v1.InitClusterRequest
+	(*InitClusterResponse)(nil),         // 4: kindred.v1.InitClusterResponse
+	(*PlanChangeRequest)(nil),           // 5: kindred.v1.PlanChangeRequest
+	(*RegionCopies)(nil),                // 6: kindred.v1.RegionCopies
+	(*RegionLoss)(nil),                  // 7: kindred.v1.RegionLoss
+	(*Replacement)(nil),                 // 8: kindred.v1.Replacement
+	(*PlanChangeResponse)(nil),          // 9: kindred.v1.PlanChangeResponse
+	(*ChangePlan)(nil),                  // 10: kindred.v1.ChangePlan
+	(*PlannedMember)(nil),               // 11: kindred.v1.PlannedMember
+	(*ApplyChangeRequest)(nil),          // 12: kindred.v1.ApplyChangeRequest
+	(*ApplyChangeResponse)(nil),         // 13: kindred.v1.ApplyChangeResponse
+	(*AbortChangeRequest)(nil),          // 14: kindred.v1.AbortChangeRequest
+	(*AbortChangeResponse)(nil),         // 15: kindred.v1.AbortChangeResponse
+	(*RecoverClusterRequest)(nil),       // 16: kindred.v1.RecoverClusterRequest
+	(*RecoverClusterResponse)(nil),      // 17: kindred.v1.RecoverClusterResponse
+	(*GetClusterStatusRequest)(nil),     // 18: kindred.v1.GetClusterStatusRequest
+	(*GetClusterStatusResponse)(nil),    // 19: kindred.v1.GetClusterStatusResponse
+	(*ClusterStatus)(nil),               // 20: kindred.v1.ClusterStatus
+	(*ClusterMember)(nil),               // 21: kindred.v1.ClusterMember
+	(*MemberProgress)(nil),              // 22: kindred.v1.MemberProgress
+	(*ClusterChange)(nil),               // 23: kindred.v1.ClusterChange
+	(*BucketCopies)(nil),                // 24: kindred.v1.BucketCopies
+	(*CreateBucketRequest)(nil),         // 25: kindred.v1.CreateBucketRequest
+	(*CreateBucketResponse)(nil),        // 26: kindred.v1.CreateBucketResponse
+	(*UpdateBucketRequest)(nil),         // 27: kindred.v1.UpdateBucketRequest
+	(*UpdateBucketResponse)(nil),        // 28: kindred.v1.UpdateBucketResponse
+	(*DeleteBucketRequest)(nil),         // 29: kindred.v1.DeleteBucketRequest
+	(*DeleteBucketResponse)(nil),        // 30: kindred.v1.DeleteBucketResponse
+	(*ExportConfigurationRequest)(nil),  // 31: kindred.v1.ExportConfigurationRequest
+	(*ExportConfigurationResponse)(nil), // 32: kindred.v1.ExportConfigurationResponse
+	(*AdvanceRevisionsRequest)(nil),     // 33: kindred.v1.AdvanceRevisionsRequest
+	(*AdvanceRevisionsResponse)(nil),    // 34: kindred.v1.AdvanceRevisionsResponse
+	nil,                                 // 35: kindred.v1.PlanChangeRequest.WeightsEntry
+	nil,                                 // 36: kindred.v1.PlanChangeRequest.ZonesEntry
+	nil,                                 // 37: kindred.v1.PlanChangeRequest.CopiesEntry
+	nil,                                 // 38: kindred.v1.RegionCopies.RegionsEntry
+	nil,                                 // 39: kindred.v1.CreateBucketRequest.SettingsEntry
+	nil,                                 // 40: kindred.v1.UpdateBucketRequest.SettingsEntry
+	(ConsistencyLevel)(0),               // 41: kindred.v1.ConsistencyLevel
+	(*durationpb.Duration)(nil),         // 42: google.protobuf.Duration
 }
 var file_kindred_v1_cluster_proto_depIdxs = []int32{
-	6,  // 0: kindred.v1.PlanChangeRequest.replace:type_name -> kindred.v1.Replacement
-	33, // 1: kindred.v1.PlanChangeRequest.weights:type_name -> kindred.v1.PlanChangeRequest.WeightsEntry
-	34, // 2: kindred.v1.PlanChangeRequest.zones:type_name -> kindred.v1.PlanChangeRequest.ZonesEntry
-	35, // 3: kindred.v1.PlanChangeRequest.copies:type_name -> kindred.v1.PlanChangeRequest.CopiesEntry
-	39, // 4: kindred.v1.PlanChangeRequest.level:type_name -> kindred.v1.ConsistencyLevel
-	36, // 5: kindred.v1.RegionCopies.regions:type_name -> kindred.v1.RegionCopies.RegionsEntry
-	8,  // 6: kindred.v1.PlanChangeResponse.plan:type_name -> kindred.v1.ChangePlan
-	9,  // 7: kindred.v1.ChangePlan.members:type_name -> kindred.v1.PlannedMember
-	5,  // 8: kindred.v1.ChangePlan.region_losses:type_name -> kindred.v1.RegionLoss
-	22, // 9: kindred.v1.ChangePlan.buckets:type_name -> kindred.v1.BucketCopies
-	18, // 10: kindred.v1.GetClusterStatusResponse.status:type_name -> kindred.v1.ClusterStatus
-	19, // 11: kindred.v1.ClusterStatus.members:type_name -> kindred.v1.ClusterMember
-	21, // 12: kindred.v1.ClusterStatus.change:type_name -> kindred.v1.ClusterChange
-	5,  // 13: kindred.v1.ClusterStatus.region_losses:type_name -> kindred.v1.RegionLoss
+	8,  // 0: kindred.v1.PlanChangeRequest.replace:type_name -> kindred.v1.Replacement
+	35, // 1: kindred.v1.PlanChangeRequest.weights:type_name -> kindred.v1.PlanChangeRequest.WeightsEntry
+	36, // 2: kindred.v1.PlanChangeRequest.zones:type_name -> kindred.v1.PlanChangeRequest.ZonesEntry
+	37, // 3: kindred.v1.PlanChangeRequest.copies:type_name -> kindred.v1.PlanChangeRequest.CopiesEntry
+	41, // 4: kindred.v1.PlanChangeRequest.level:type_name -> kindred.v1.ConsistencyLevel
+	38, // 5: kindred.v1.RegionCopies.regions:type_name -> kindred.v1.RegionCopies.RegionsEntry
+	10, // 6: kindred.v1.PlanChangeResponse.plan:type_name -> kindred.v1.ChangePlan
+	11, // 7: kindred.v1.ChangePlan.members:type_name -> kindred.v1.PlannedMember
+	7,  // 8: kindred.v1.ChangePlan.region_losses:type_name -> kindred.v1.RegionLoss
+	24, // 9: kindred.v1.ChangePlan.buckets:type_name -> kindred.v1.BucketCopies
+	20, // 10: kindred.v1.GetClusterStatusResponse.status:type_name -> kindred.v1.ClusterStatus
+	21, // 11: kindred.v1.ClusterStatus.members:type_name -> kindred.v1.ClusterMember
+	23, // 12: kindred.v1.ClusterStatus.change:type_name -> kindred.v1.ClusterChange
+	7,  // 13: kindred.v1.ClusterStatus.region_losses:type_name -> kindred.v1.RegionLoss
 	1,  // 14: kindred.v1.ClusterMember.state:type_name -> kindred.v1.MemberState
-	20, // 15: kindred.v1.ClusterMember.progress:type_name -> kindred.v1.MemberProgress
+	22, // 15: kindred.v1.ClusterMember.progress:type_name -> kindred.v1.MemberProgress
 	2,  // 16: kindred.v1.ClusterChange.state:type_name -> kindred.v1.ClusterChange.State
 	0,  // 17: kindred.v1.ClusterChange.step:type_name -> kindred.v1.ChangeStep
-	40, // 18: kindred.v1.ClusterChange.duration:type_name -> google.protobuf.Duration
-	22, // 19: kindred.v1.ClusterChange.buckets:type_name -> kindred.v1.BucketCopies
-	4,  // 20: kindred.v1.BucketCopies.regions_before:type_name -> kindred.v1.RegionCopies
-	4,  // 21: kindred.v1.BucketCopies.regions_after:type_name -> kindred.v1.RegionCopies
-	37, // 22: kindred.v1.CreateBucketRequest.settings:type_name -> kindred.v1.CreateBucketRequest.SettingsEntry
-	38, // 23: kindred.v1.UpdateBucketRequest.settings:type_name -> kindred.v1.UpdateBucketRequest.SettingsEntry
-	4,  // 24: kindred.v1.PlanChangeRequest.CopiesEntry.value:type_name -> kindred.v1.RegionCopies
-	3,  // 25: kindred.v1.ClusterService.PlanChange:input_type -> kindred.v1.PlanChangeRequest
-	10, // 26: kindred.v1.ClusterService.ApplyChange:input_type -> kindred.v1.ApplyChangeRequest
-	12, // 27: kindred.v1.ClusterService.AbortChange:input_type -> kindred.v1.AbortChangeRequest
-	14, // 28: kindred.v1.ClusterService.RecoverCluster:input_type -> kindred.v1.RecoverClusterRequest
-	16, // 29: kindred.v1.ClusterService.GetClusterStatus:input_type -> kindred.v1.GetClusterStatusRequest
-	23, // 30: kindred.v1.ClusterService.CreateBucket:input_type -> kindred.v1.CreateBucketRequest
-	25, // 31: kindred.v1.ClusterService.UpdateBucket:input_type -> kindred.v1.UpdateBucketRequest
-	27, // 32: kindred.v1.ClusterService.DeleteBucket:input_type -> kindred.v1.DeleteBucketRequest
-	29, // 33: kindred.v1.ClusterService.ExportConfiguration:input_type -> kindred.v1.ExportConfigurationRequest
-	31, // 34: kindred.v1.ClusterService.AdvanceRevisions:input_type -> kindred.v1.AdvanceRevisionsRequest
-	7,  // 35: kindred.v1.ClusterService.PlanChange:output_type -> kindred.v1.PlanChangeResponse
-	11, // 36: kindred.v1.ClusterService.ApplyChange:output_type -> kindred.v1.ApplyChangeResponse
-	13, // 37: kindred.v1.ClusterService.AbortChange:output_type -> kindred.v1.AbortChangeResponse
-	15, // 38: kindred.v1.ClusterService.RecoverCluster:output_type -> kindred.v1.RecoverClusterResponse
-	17, // 39: kindred.v1.ClusterService.GetClusterStatus:output_type -> kindred.v1.GetClusterStatusResponse
-	24, // 40: kindred.v1.ClusterService.CreateBucket:output_type -> kindred.v1.CreateBucketResponse
-	26, // 41: kindred.v1.ClusterService.UpdateBucket:output_type -> kindred.v1.UpdateBucketResponse
-	28, // 42: kindred.v1.ClusterService.DeleteBucket:output_type -> kindred.v1.DeleteBucketResponse
-	30, // 43: kindred.v1.ClusterService.ExportConfiguration:output_type -> kindred.v1.ExportConfigurationResponse
-	32, // 44: kindred.v1.ClusterService.AdvanceRevisions:output_type -> kindred.v1.AdvanceRevisionsResponse
-	35, // [35:45] is the sub-list for method output_type
-	25, // [25:35] is the sub-list for method input_type
+	42, // 18: kindred.v1.ClusterChange.duration:type_name -> google.protobuf.Duration
+	24, // 19: kindred.v1.ClusterChange.buckets:type_name -> kindred.v1.BucketCopies
+	6,  // 20: kindred.v1.BucketCopies.regions_before:type_name -> kindred.v1.RegionCopies
+	6,  // 21: kindred.v1.BucketCopies.regions_after:type_name -> kindred.v1.RegionCopies
+	39, // 22: kindred.v1.CreateBucketRequest.settings:type_name -> kindred.v1.CreateBucketRequest.SettingsEntry
+	40, // 23: kindred.v1.UpdateBucketRequest.settings:type_name -> kindred.v1.UpdateBucketRequest.SettingsEntry
+	6,  // 24: kindred.v1.PlanChangeRequest.CopiesEntry.value:type_name -> kindred.v1.RegionCopies
+	3,  // 25: kindred.v1.ClusterService.InitCluster:input_type -> kindred.v1.InitClusterRequest
+	5,  // 26: kindred.v1.ClusterService.PlanChange:input_type -> kindred.v1.PlanChangeRequest
+	12, // 27: kindred.v1.ClusterService.ApplyChange:input_type -> kindred.v1.ApplyChangeRequest
+	14, // 28: kindred.v1.ClusterService.AbortChange:input_type -> kindred.v1.AbortChangeRequest
+	16, // 29: kindred.v1.ClusterService.RecoverCluster:input_type -> kindred.v1.RecoverClusterRequest
+	18, // 30: kindred.v1.ClusterService.GetClusterStatus:input_type -> kindred.v1.GetClusterStatusRequest
+	25, // 31: kindred.v1.ClusterService.CreateBucket:input_type -> kindred.v1.CreateBucketRequest
+	27, // 32: kindred.v1.ClusterService.UpdateBucket:input_type -> kindred.v1.UpdateBucketRequest
+	29, // 33: kindred.v1.ClusterService.DeleteBucket:input_type -> kindred.v1.DeleteBucketRequest
+	31, // 34: kindred.v1.ClusterService.ExportConfiguration:input_type -> kindred.v1.ExportConfigurationRequest
+	33, // 35: kindred.v1.ClusterService.AdvanceRevisions:input_type -> kindred.v1.AdvanceRevisionsRequest
+	4,  // 36: kindred.v1.ClusterService.InitCluster:output_type -> kindred.v1.InitClusterResponse
+	9,  // 37: kindred.v1.ClusterService.PlanChange:output_type -> kindred.v1.PlanChangeResponse
+	13, // 38: kindred.v1.ClusterService.ApplyChange:output_type -> kindred.v1.ApplyChangeResponse
+	15, // 39: kindred.v1.ClusterService.AbortChange:output_type -> kindred.v1.AbortChangeResponse
+	17, // 40: kindred.v1.ClusterService.RecoverCluster:output_type -> kindred.v1.RecoverClusterResponse
+	19, // 41: kindred.v1.ClusterService.GetClusterStatus:output_type -> kindred.v1.GetClusterStatusResponse
+	26, // 42: kindred.v1.ClusterService.CreateBucket:output_type -> kindred.v1.CreateBucketResponse
+	28, // 43: kindred.v1.ClusterService.UpdateBucket:output_type -> kindred.v1.UpdateBucketResponse
+	30, // 44: kindred.v1.ClusterService.DeleteBucket:output_type -> kindred.v1.DeleteBucketResponse
+	32, // 45: kindred.v1.ClusterService.ExportConfiguration:output_type -> kindred.v1.ExportConfigurationResponse
+	34, // 46: kindred.v1.ClusterService.AdvanceRevisions:output_type -> kindred.v1.AdvanceRevisionsResponse
+	36, // [36:47] is the sub-list for method output_type
+	25, // [25:36] is the sub-list for method input_type
 	25, // [25:25] is the sub-list for extension type_name
 	25, // [25:25] is the sub-list for extension extendee
 	0,  // [0:25] is the sub-list for field type_name
@@ -2594,17 +2697,17 @@ func file_kindred_v1_cluster_proto_init() {
 		return
 	}
 	file_kindred_v1_types_proto_init()
-	file_kindred_v1_cluster_proto_msgTypes[8].OneofWrappers = []any{}
-	file_kindred_v1_cluster_proto_msgTypes[16].OneofWrappers = []any{}
-	file_kindred_v1_cluster_proto_msgTypes[26].OneofWrappers = []any{}
-	file_kindred_v1_cluster_proto_msgTypes[27].OneofWrappers = []any{}
+	file_kindred_v1_cluster_proto_msgTypes[10].OneofWrappers = []any{}
+	file_kindred_v1_cluster_proto_msgTypes[18].OneofWrappers = []any{}
+	file_kindred_v1_cluster_proto_msgTypes[28].OneofWrappers = []any{}
+	file_kindred_v1_cluster_proto_msgTypes[29].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kindred_v1_cluster_proto_rawDesc), len(file_kindred_v1_cluster_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   36,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,6 +21,7 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
+	ClusterService_InitCluster_FullMethodName         = "/kindred.v1.ClusterService/InitCluster"
 	ClusterService_PlanChange_FullMethodName          = "/kindred.v1.ClusterService/PlanChange"
 	ClusterService_ApplyChange_FullMethodName         = "/kindred.v1.ClusterService/ApplyChange"
 	ClusterService_AbortChange_FullMethodName         = "/kindred.v1.ClusterService/AbortChange"
@@ -45,6 +46,10 @@ const (
 // current state fails with `FAILED_PRECONDITION`. If too few members respond, a method that changes the cluster fails
 // with `ABORTED`. In that case, the change may still start. The error message explains what to do.
 type ClusterServiceClient interface {
+	// Founds the cluster of the node's configured members, unless the cluster already exists. The call is safe to repeat.
+	// The node founds a cluster only if every member confirms that it has no data. Until then, the call fails with
+	// `UNAVAILABLE`, and the error message names the members that the node is waiting for.
+	InitCluster(ctx context.Context, in *InitClusterRequest, opts ...grpc.CallOption) (*InitClusterResponse, error)
 	// Plans a membership change and reports what data it would move. It doesn't change the cluster.
 	PlanChange(ctx context.Context, in *PlanChangeRequest, opts ...grpc.CallOption) (*PlanChangeResponse, error)
 	// Starts a planned membership change. Returns after the cluster has agreed to the change, which then continues in the
@@ -71,7 +76,7 @@ type ClusterServiceClient interface {
 	// Ensures that all future revisions and fencing tokens of linearizable keys are greater than those issued by the
 	// cluster that a backup came from. Call this method before you restore a linearizable bucket, even an empty one. The
 	// call is safe to retry. It triggers leader elections in all linearizable buckets, so writes that are in flight may
-	// end with an unknown outcome. Requires the `operate` permission for the bucket.
+	// end with an unknown outcome. Requires the `operate` permission for all buckets.
 	AdvanceRevisions(ctx context.Context, in *AdvanceRevisionsRequest, opts ...grpc.CallOption) (*AdvanceRevisionsResponse, error)
 }
 
@@ -81,6 +86,16 @@ type clusterServiceClient struct {
 
 func NewClusterServiceClient(cc grpc.ClientConnInterface) ClusterServiceClient {
 	return &clusterServiceClient{cc}
+}
+
+func (c *clusterServiceClient) InitCluster(ctx context.Context, in *InitClusterRequest, opts ...grpc.CallOption) (*InitClusterResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(InitClusterResponse)
+	err := c.cc.Invoke(ctx, ClusterService_InitCluster_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
 }
 
 func (c *clusterServiceClient) PlanChange(ctx context.Context, in *PlanChangeRequest, opts ...grpc.CallOption) (*PlanChangeResponse, error) {
@@ -195,6 +210,10 @@ func (c *clusterServiceClient) AdvanceRevisions(ctx context.Context, in *Advance
 // current state fails with `FAILED_PRECONDITION`. If too few members respond, a method that changes the cluster fails
 // with `ABORTED`. In that case, the change may still start. The error message explains what to do.
 type ClusterServiceServer interface {
+	// Founds the cluster of the node's configured members, unless the cluster already exists. The call is safe to repeat.
+	// The node founds a cluster only if every member confirms that it has no data. Until then, the call fails with
+	// `UNAVAILABLE`, and the error message names the members that the node is waiting for.
+	InitCluster(context.Context, *InitClusterRequest) (*InitClusterResponse, error)
 	// Plans a membership change and reports what data it would move. It doesn't change the cluster.
 	PlanChange(context.Context, *PlanChangeRequest) (*PlanChangeResponse, error)
 	// Starts a planned membership change. Returns after the cluster has agreed to the change, which then continues in the
@@ -221,7 +240,7 @@ type ClusterServiceServer interface {
 	// Ensures that all future revisions and fencing tokens of linearizable keys are greater than those issued by the
 	// cluster that a backup came from. Call this method before you restore a linearizable bucket, even an empty one. The
 	// call is safe to retry. It triggers leader elections in all linearizable buckets, so writes that are in flight may
-	// end with an unknown outcome. Requires the `operate` permission for the bucket.
+	// end with an unknown outcome. Requires the `operate` permission for all buckets.
 	AdvanceRevisions(context.Context, *AdvanceRevisionsRequest) (*AdvanceRevisionsResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }
@@ -233,6 +252,9 @@ type ClusterServiceServer interface {
 // pointer dereference when methods are called.
 type UnimplementedClusterServiceServer struct{}
 
+func (UnimplementedClusterServiceServer) InitCluster(context.Context, *InitClusterRequest) (*InitClusterResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method InitCluster not implemented")
+}
 func (UnimplementedClusterServiceServer) PlanChange(context.Context, *PlanChangeRequest) (*PlanChangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PlanChange not implemented")
 }
@@ -282,6 +304,24 @@ func RegisterClusterServiceServer(s grpc.ServiceRegistrar, srv ClusterServiceSer
 		t.testEmbeddedByValue()
 	}
 	s.RegisterService(&ClusterService_ServiceDesc, srv)
+}
+
+func _ClusterService_InitCluster_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(InitClusterRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).InitCluster(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_InitCluster_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).InitCluster(ctx, req.(*InitClusterRequest))
+	}
+	return interceptor(ctx, in, info, handler)
 }
 
 func _ClusterService_PlanChange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
@@ -471,6 +511,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "kindred.v1.ClusterService",
 	HandlerType: (*ClusterServiceServer)(nil),
 	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "InitCluster",
+			Handler:    _ClusterService_InitCluster_Handler,
+		},
 		{
 			MethodName: "PlanChange",
 			Handler:    _ClusterService_PlanChange_Handler,

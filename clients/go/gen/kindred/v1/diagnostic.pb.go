@@ -1338,6 +1338,7 @@ func (x *GetHotSpotsRequest) GetLimit() uint32 {
 }
 
 // The busiest keys and callers, estimated from a sample of the client operations that the node received.
+// The lists leave out the keys and groups that the caller may not read.
 type GetHotSpotsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The length of the sampling period. It is unset during the first ten seconds after the node starts.

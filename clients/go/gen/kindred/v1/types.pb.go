@@ -1451,8 +1451,8 @@ type WriteOptions struct {
 	StartByMicros *uint64 `protobuf:"varint,8,opt,name=start_by_micros,json=startByMicros,proto3,oneof" json:"start_by_micros,omitempty"`
 	// The `start_by_micros` of an earlier attempt whose outcome is unknown. Set it only after that time has passed.
 	// Kindred orders this attempt after the earlier one, even if the earlier one is waiting on a node whose clocks have
-	// stopped. If the time is more than `clock.ahead_ms_max` in the future, the call fails with `UNAVAILABLE`
-	// (`LATE_WRITE`). Default: no earlier attempt.
+	// stopped. If the time is more than 250 ms in the future, the call fails with `UNAVAILABLE` (`LATE_WRITE`).
+	// Default: no earlier attempt.
 	StartAfterMicros *uint64 `protobuf:"varint,9,opt,name=start_after_micros,json=startAfterMicros,proto3,oneof" json:"start_after_micros,omitempty"`
 	// Declares that `request_id` was generated at random for this transaction, and is reused only to retry it. Kindred
 	// can then commit the transaction faster, but may not detect that you reused the ID for different keys. Send the same

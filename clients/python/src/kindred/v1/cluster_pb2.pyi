@@ -90,6 +90,51 @@ MEMBER_STATE_LEAVING: MemberState.ValueType  # 4
 Global___MemberState: _TypeAlias = MemberState  # noqa: Y015
 
 @_typing.final
+class InitClusterRequest(_message.Message):
+    """A request to found the cluster."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___InitClusterRequest: _TypeAlias = InitClusterRequest  # noqa: Y015
+
+@_typing.final
+class InitClusterResponse(_message.Message):
+    """The result of a request to found the cluster."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CLUSTER_ID_FIELD_NUMBER: _builtins.int
+    FOUNDED_FIELD_NUMBER: _builtins.int
+    cluster_id: _builtins.str
+    """The cluster's name."""
+    founded: _builtins.bool
+    """True if the node has just founded a new, empty cluster, and is about to serve it. False if the node already belongs
+    to a cluster.
+    """
+    def __init__(
+        self,
+        *,
+        cluster_id: _builtins.str = ...,
+        founded: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "founded", b"founded"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___InitClusterResponse: _TypeAlias = InitClusterResponse  # noqa: Y015
+
+@_typing.final
 class PlanChangeRequest(_message.Message):
     """A request to plan a membership change. At least one of `add`, `remove`, `replace`, `weights`, `zones`, `name_region`,
     `copies` and `remove_regions` must be non-empty.
@@ -1301,11 +1346,12 @@ class AdvanceRevisionsRequest(_message.Message):
     BUCKET_FIELD_NUMBER: _builtins.int
     MIN_REVISION_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
-    """The bucket that you are about to restore. It doesn't have to exist yet. Default: the `default` bucket."""
+    """Ignored, because the call affects all buckets."""
     min_revision: _builtins.int
     """The highest revision that you know of, such as the other cluster's `ExportConfigurationResponse.recent_revision`.
     The cluster adds a safety margin to this number. It also enforces a minimum that is based on the current time.
     Default: 0, in which case only the time-based minimum applies.
+    The call rejects a number above about 4.2e15.
     """
     def __init__(
         self,
@@ -1329,9 +1375,7 @@ class AdvanceRevisionsResponse(_message.Message):
 
     REVISION_FLOOR_FIELD_NUMBER: _builtins.int
     revision_floor: _builtins.int
-    """The new lower bound: every future revision is greater than this number. The bound is capped at about 3.9e15, even
-    if `min_revision` is higher.
-    """
+    """The new lower bound: every future revision is greater than this number."""
     def __init__(
         self,
         *,

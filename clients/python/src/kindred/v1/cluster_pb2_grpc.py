@@ -41,6 +41,11 @@ class ClusterServiceStub(object):
         Args:
             channel: A grpc.Channel.
         """
+        self.InitCluster = channel.unary_unary(
+                '/kindred.v1.ClusterService/InitCluster',
+                request_serializer=kindred_dot_v1_dot_cluster__pb2.InitClusterRequest.SerializeToString,
+                response_deserializer=kindred_dot_v1_dot_cluster__pb2.InitClusterResponse.FromString,
+                _registered_method=True)
         self.PlanChange = channel.unary_unary(
                 '/kindred.v1.ClusterService/PlanChange',
                 request_serializer=kindred_dot_v1_dot_cluster__pb2.PlanChangeRequest.SerializeToString,
@@ -102,6 +107,15 @@ class ClusterServiceServicer(object):
     current state fails with `FAILED_PRECONDITION`. If too few members respond, a method that changes the cluster fails
     with `ABORTED`. In that case, the change may still start. The error message explains what to do.
     """
+
+    def InitCluster(self, request, context):
+        """Founds the cluster of the node's configured members, unless the cluster already exists. The call is safe to repeat.
+        The node founds a cluster only if every member confirms that it has no data. Until then, the call fails with
+        `UNAVAILABLE`, and the error message names the members that the node is waiting for.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
 
     def PlanChange(self, request, context):
         """Plans a membership change and reports what data it would move. It doesn't change the cluster.
@@ -175,7 +189,7 @@ class ClusterServiceServicer(object):
         """Ensures that all future revisions and fencing tokens of linearizable keys are greater than those issued by the
         cluster that a backup came from. Call this method before you restore a linearizable bucket, even an empty one. The
         call is safe to retry. It triggers leader elections in all linearizable buckets, so writes that are in flight may
-        end with an unknown outcome. Requires the `operate` permission for the bucket.
+        end with an unknown outcome. Requires the `operate` permission for all buckets.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -184,6 +198,11 @@ class ClusterServiceServicer(object):
 
 def add_ClusterServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
+            'InitCluster': grpc.unary_unary_rpc_method_handler(
+                    servicer.InitCluster,
+                    request_deserializer=kindred_dot_v1_dot_cluster__pb2.InitClusterRequest.FromString,
+                    response_serializer=kindred_dot_v1_dot_cluster__pb2.InitClusterResponse.SerializeToString,
+            ),
             'PlanChange': grpc.unary_unary_rpc_method_handler(
                     servicer.PlanChange,
                     request_deserializer=kindred_dot_v1_dot_cluster__pb2.PlanChangeRequest.FromString,
@@ -251,6 +270,33 @@ class ClusterService(object):
     current state fails with `FAILED_PRECONDITION`. If too few members respond, a method that changes the cluster fails
     with `ABORTED`. In that case, the change may still start. The error message explains what to do.
     """
+
+    @staticmethod
+    def InitCluster(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kindred.v1.ClusterService/InitCluster',
+            kindred_dot_v1_dot_cluster__pb2.InitClusterRequest.SerializeToString,
+            kindred_dot_v1_dot_cluster__pb2.InitClusterResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
 
     @staticmethod
     def PlanChange(request,

@@ -40,6 +40,11 @@ class ClusterServiceStub:
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> ClusterServiceAsyncStub: ...
+    InitCluster: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.InitClusterRequest, _cluster_pb2.InitClusterResponse]
+    """Founds the cluster of the node's configured members, unless the cluster already exists. The call is safe to repeat.
+    The node founds a cluster only if every member confirms that it has no data. Until then, the call fails with
+    `UNAVAILABLE`, and the error message names the members that the node is waiting for.
+    """
     PlanChange: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.PlanChangeRequest, _cluster_pb2.PlanChangeResponse]
     """Plans a membership change and reports what data it would move. It doesn't change the cluster."""
     ApplyChange: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.ApplyChangeRequest, _cluster_pb2.ApplyChangeResponse]
@@ -71,7 +76,7 @@ class ClusterServiceStub:
     """Ensures that all future revisions and fencing tokens of linearizable keys are greater than those issued by the
     cluster that a backup came from. Call this method before you restore a linearizable bucket, even an empty one. The
     call is safe to retry. It triggers leader elections in all linearizable buckets, so writes that are in flight may
-    end with an unknown outcome. Requires the `operate` permission for the bucket.
+    end with an unknown outcome. Requires the `operate` permission for all buckets.
     """
 
 @_typing.type_check_only
@@ -86,6 +91,11 @@ class ClusterServiceAsyncStub(ClusterServiceStub):
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
+    InitCluster: _aio.UnaryUnaryMultiCallable[_cluster_pb2.InitClusterRequest, _cluster_pb2.InitClusterResponse]  # type: ignore[assignment]
+    """Founds the cluster of the node's configured members, unless the cluster already exists. The call is safe to repeat.
+    The node founds a cluster only if every member confirms that it has no data. Until then, the call fails with
+    `UNAVAILABLE`, and the error message names the members that the node is waiting for.
+    """
     PlanChange: _aio.UnaryUnaryMultiCallable[_cluster_pb2.PlanChangeRequest, _cluster_pb2.PlanChangeResponse]  # type: ignore[assignment]
     """Plans a membership change and reports what data it would move. It doesn't change the cluster."""
     ApplyChange: _aio.UnaryUnaryMultiCallable[_cluster_pb2.ApplyChangeRequest, _cluster_pb2.ApplyChangeResponse]  # type: ignore[assignment]
@@ -117,7 +127,7 @@ class ClusterServiceAsyncStub(ClusterServiceStub):
     """Ensures that all future revisions and fencing tokens of linearizable keys are greater than those issued by the
     cluster that a backup came from. Call this method before you restore a linearizable bucket, even an empty one. The
     call is safe to retry. It triggers leader elections in all linearizable buckets, so writes that are in flight may
-    end with an unknown outcome. Requires the `operate` permission for the bucket.
+    end with an unknown outcome. Requires the `operate` permission for all buckets.
     """
 
 class ClusterServiceServicer:
@@ -129,6 +139,16 @@ class ClusterServiceServicer:
     current state fails with `FAILED_PRECONDITION`. If too few members respond, a method that changes the cluster fails
     with `ABORTED`. In that case, the change may still start. The error message explains what to do.
     """
+
+    def InitCluster(
+        self,
+        request: _cluster_pb2.InitClusterRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_cluster_pb2.InitClusterResponse, _abc.Awaitable[_cluster_pb2.InitClusterResponse]]:
+        """Founds the cluster of the node's configured members, unless the cluster already exists. The call is safe to repeat.
+        The node founds a cluster only if every member confirms that it has no data. Until then, the call fails with
+        `UNAVAILABLE`, and the error message names the members that the node is waiting for.
+        """
 
     def PlanChange(
         self,
@@ -210,7 +230,7 @@ class ClusterServiceServicer:
         """Ensures that all future revisions and fencing tokens of linearizable keys are greater than those issued by the
         cluster that a backup came from. Call this method before you restore a linearizable bucket, even an empty one. The
         call is safe to retry. It triggers leader elections in all linearizable buckets, so writes that are in flight may
-        end with an unknown outcome. Requires the `operate` permission for the bucket.
+        end with an unknown outcome. Requires the `operate` permission for all buckets.
         """
 
 def add_ClusterServiceServicer_to_server(servicer: ClusterServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -786,7 +786,9 @@ Global___GetHotSpotsRequest: _TypeAlias = GetHotSpotsRequest  # noqa: Y015
 
 @_typing.final
 class GetHotSpotsResponse(_message.Message):
-    """The busiest keys and callers, estimated from a sample of the client operations that the node received."""
+    """The busiest keys and callers, estimated from a sample of the client operations that the node received.
+    The lists leave out the keys and groups that the caller may not read.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -1039,8 +1039,8 @@ class WriteOptions(_message.Message):
     start_after_micros: _builtins.int
     """The `start_by_micros` of an earlier attempt whose outcome is unknown. Set it only after that time has passed.
     Kindred orders this attempt after the earlier one, even if the earlier one is waiting on a node whose clocks have
-    stopped. If the time is more than `clock.ahead_ms_max` in the future, the call fails with `UNAVAILABLE`
-    (`LATE_WRITE`). Default: no earlier attempt.
+    stopped. If the time is more than 250 ms in the future, the call fails with `UNAVAILABLE` (`LATE_WRITE`).
+    Default: no earlier attempt.
     """
     request_id_generated: _builtins.bool
     """Declares that `request_id` was generated at random for this transaction, and is reused only to retry it. Kindred

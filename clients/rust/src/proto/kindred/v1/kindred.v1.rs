@@ -250,8 +250,8 @@ pub struct WriteOptions {
     pub start_by_micros: ::core::option::Option<u64>,
     /// The `start_by_micros` of an earlier attempt whose outcome is unknown. Set it only after that time has passed.
     /// Kindred orders this attempt after the earlier one, even if the earlier one is waiting on a node whose clocks have
-    /// stopped. If the time is more than `clock.ahead_ms_max` in the future, the call fails with `UNAVAILABLE`
-    /// (`LATE_WRITE`). Default: no earlier attempt.
+    /// stopped. If the time is more than 250 ms in the future, the call fails with `UNAVAILABLE` (`LATE_WRITE`).
+    /// Default: no earlier attempt.
     #[prost(uint64, optional, tag="9")]
     pub start_after_micros: ::core::option::Option<u64>,
     /// Declares that `request_id` was generated at random for this transaction, and is reused only to retry it. Kindred
@@ -1660,6 +1660,7 @@ pub struct GetHotSpotsRequest {
     pub limit: u32,
 }
 /// The busiest keys and callers, estimated from a sample of the client operations that the node received.
+/// The lists leave out the keys and groups that the caller may not read.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetHotSpotsResponse {
     /// The length of the sampling period. It is unset during the first ten seconds after the node starts.

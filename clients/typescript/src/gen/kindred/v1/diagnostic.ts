@@ -323,7 +323,10 @@ export interface GetHotSpotsRequest {
   limit: number;
 }
 
-/** The busiest keys and callers, estimated from a sample of the client operations that the node received. */
+/**
+ * The busiest keys and callers, estimated from a sample of the client operations that the node received.
+ * The lists leave out the keys and groups that the caller may not read.
+ */
 export interface GetHotSpotsResponse {
   /** The length of the sampling period. It is unset during the first ten seconds after the node starts. */
   period:
