@@ -18,7 +18,7 @@ import type { RestoreFlags } from './restore-notes.ts';
 
 export interface Protection {
   readonly changes: readonly AccessChange[];
-  /** True if an application has a token, so an operator may have removed what the cluster lacks. */
+  /** True if an operator may have removed what the cluster lacks, as after an application has received a token. */
   readonly isInUse: boolean;
 }
 
@@ -78,6 +78,9 @@ function planProtection(saved: NamedChanges, policy: GetAccessResponse): Protect
   const isInUse = policy.tokens.some(({ identity }) => !isAdmin(present.get(`identity ${identity}`)));
   // The mode is set last, so unless a restore stopped before that, an operator has deleted the missing rules.
   if (others.length > 0 && changes.length > 0 && (isInUse || policy.mode === enforce)) return undefined;
+  // If only administrators are missing, no other rule shows whether an earlier restore added them. The data is protected without them.
+  if (policy.mode === enforce && changes.length > 0 && changes.every(isAdmin))
+    return { changes: [], isInUse: true };
   if (policy.mode !== enforce) changes.push({ change: { $case: 'mode', value: enforce } });
   return { changes, isInUse };
 }

@@ -5,7 +5,8 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
+import { ClusterClient } from '../../src/toolkit/client/client.ts';
 import { type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import { type CommandResult, runCommandLine } from '../support/fakes/scripted-node.ts';
 
@@ -85,6 +86,42 @@ test.for([
   expect((await run(target, 'get secret')).code).toBe(4);
   await succeed(target, `restore ${withRules} --keep-permissions`);
   expect([await succeed(target, 'get secret'), await succeed(target, 'access')]).toEqual(['42', policy]);
+});
+
+test('a repeated restore does not bring back a deleted administrator', async () => {
+  const [origin, target] = [await newCluster(), await newCluster()];
+  const backup = join(directory, 'only-administrators');
+  const alice = await newIdentity(origin, 'alice', 'admin');
+  await succeed(origin, 'access identity bob --role admin --certificate bob.example');
+  await succeed(origin, `access mode enforce ${alice}`);
+  await succeed(origin, `backup ${backup} ${alice}`);
+  const restorer = await newIdentity(target, 'restorer', 'admin');
+  await succeed(target, `restore ${backup} ${restorer}`);
+  await succeed(target, `access identity bob --delete ${restorer}`);
+  await succeed(target, `restore ${backup} ${restorer}`);
+  expect(await succeed(target, `access ${restorer}`)).not.toContain('bob');
+});
+
+test('an identity that is deleted during a restore stays deleted', async () => {
+  const target = await newCluster();
+  const restorer = await newIdentity(target, 'restorer', 'admin');
+  const { read } = ClusterClient.prototype;
+  let isWatching = true;
+  // The restore reads the policy again after its last record.
+  using _ = vi.spyOn(ClusterClient.prototype, 'read').mockImplementation(async function (
+    this: ClusterClient,
+    ask,
+  ) {
+    if (isWatching) {
+      isWatching = false;
+      isWatching = (await run(target, `get secret ${restorer}`)).code !== 0;
+      if (!isWatching) await succeed(target, `access identity shop --delete ${restorer}`);
+    }
+    return await read.call(this, ask);
+  });
+  await succeed(target, `restore ${withRules} ${restorer}`);
+  const policy = await succeed(target, `access --json ${restorer}`);
+  expect([policy.includes('"shop"'), policy.includes('5000')]).toEqual([false, true]);
 });
 
 test('the source keeps its newer rules', async () => {

@@ -175,9 +175,11 @@ async function restoreBuckets(
       );
     if (bucket === undefined && !interrupted.aborted) {
       const incomplete = report.buckets.filter(({ totals }) => totals.failed > 0).map((one) => one.into);
+      // Such a cluster got its rules before the records, so an operator has deleted any that it now lacks.
+      const isNew = protection?.isInUse === false;
       const access = await restoreAccess(client, manifest, [...incomplete, ...report.incomplete], {
-        isNew: protection?.isInUse === false,
-        quotasOnly: flags.keepPermissions === true,
+        isNew,
+        quotasOnly: flags.keepPermissions === true || isNew,
       });
       for (const text of accessNotes(access, flags)) note(text);
       if (access.kind === 'failed') {
