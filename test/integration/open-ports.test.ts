@@ -6,6 +6,8 @@ import { join } from 'node:path';
 import { ChannelCredentials } from '@grpc/grpc-js';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { newToken } from '../../src/cli/new-token.ts';
+import { root } from '../../tools/command.ts';
+import { checkoutOfRelease, previousCommit } from '../../tools/releases.ts';
 import { freeAddress, type LocalNode, startLocalNode } from '../support/clusters/local-nodes.ts';
 import { RealCluster } from '../support/clusters/real-cluster.ts';
 import { testWithAndWithoutShards } from '../support/clusters/with-shards.ts';
@@ -134,4 +136,33 @@ test('without client certificates, a node starts once its cluster enforces permi
   expect(await statuses(node, stranger, operator)).toEqual(['401 403', '200 200']);
   await change(node, operator, { mode: 'ACCESS_MODE_OPEN' });
   expect(await statuses(node, stranger, operator)).toEqual(['401 403', '200 200']);
+});
+
+test('an upgrade that would lock out callers without credentials fails at the start, and can be rolled back', {
+  tags: 'slow',
+}, async () => {
+  const previous = await checkoutOfRelease(previousCommit);
+  const settings = Object.entries({ ...credentials.files, client_certificates: 'optional' }).flatMap(
+    ([name, value]) => ['--set', `tls.${name}=${value}`],
+  );
+  await using cluster = await RealCluster.plan({
+    nodes: 1,
+    engine: 'lsm',
+    checkout: previous,
+    flags: ['--listen', seeminglyPublicHost, '--set', 'http.api=true', ...settings],
+  });
+  const node = cluster.node(0);
+  const servesStrangers = async (checkout: string, ...flags: string[]): Promise<void> => {
+    node.runsFrom(checkout);
+    node.start(flags);
+    await node.ready();
+    expect((await send(node.ports.http, '/v1/buckets/default/keys', stranger)).status).toBe(200);
+    await node.kill('SIGTERM');
+  };
+  await servesStrangers(previous);
+  node.runsFrom(root);
+  node.start();
+  await expect(node.ready()).rejects.toThrow(/exited with 2.*would now be rejected.*add --insecure/s);
+  await servesStrangers(previous);
+  await servesStrangers(root, '--insecure');
 });
