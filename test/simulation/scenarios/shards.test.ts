@@ -39,10 +39,13 @@ async function startJoining(
 ): Promise<void> {
   const file = { join: [{ host: via.replace(/-0$/, '') }], members: [{ id, host: id, shards }] };
   for (let index = 0; index < started; index++) cluster.addMachine(`${id}-${index}`, file).start();
-  await cluster.until(async () => {
-    const { status } = await cluster.node(via).admin.getClusterStatus({});
-    return status?.members.filter(({ machine }) => machine === id).length === started;
-  });
+  const { admin, server } = cluster.node(via);
+  await cluster.until(
+    () => server.parts.waitingNodes.list.filter(({ machine }) => machine === id).length === started,
+  );
+  // The status lists a machine only once a plan can add it.
+  const { status } = await admin.getClusterStatus({});
+  expect(status?.members.filter(({ machine }) => machine === id)).toHaveLength(started < shards ? 0 : shards);
 }
 
 /** Applies a change while a client overwrites `keys`. Then checks that each key has its last acknowledged value. */
