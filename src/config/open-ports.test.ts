@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { type AccessPolicy, openAccess } from '../core/cluster-map/access-policy.ts';
 import type { Config } from './config.ts';
 import { requireAuthentication, requiresCredentials, requireTls } from './open-ports.ts';
 import { parseConfig } from './parse-config.ts';
@@ -40,18 +41,24 @@ test.for([
   expect(() => requireTls(parse(text))).toThrow(message);
 });
 
-test('without client certificates, a node starts only in a cluster that enforces access control', () => {
+test('without client certificates, a node starts only in a cluster that uses access control', () => {
   const config = parse(`tls: { ${files} }`);
-  for (const mode of [undefined, 'open', 'report'] as const)
-    expect(() => requireAuthentication(config, mode)).toThrow('set tls.client_certificates to required');
-  expect(() => requireAuthentication(config, 'enforce')).not.toThrow();
+  const listed: AccessPolicy = {
+    ...openAccess,
+    identities: [{ name: 'shop', roles: [], certificates: ['jwt:shop'] }],
+  };
+  for (const policy of [undefined, openAccess, { ...openAccess, mode: 'report' } as const, listed])
+    expect(() => requireAuthentication(config, policy)).toThrow('set tls.client_certificates to required');
+  expect(() => requireAuthentication(config, { ...openAccess, mode: 'enforce' })).not.toThrow();
+  const jwt = 'access: { jwt: { issuer: "https://login.example.com", audience: kindred, keys: keys.json } }';
+  expect(() => requireAuthentication(parse(`tls: { ${files} }\n${jwt}`), listed)).not.toThrow();
   for (const other of [
     parse(`tls: { ${files}, client_certificates: optional }`),
     parse(`tls: { ${files}, client_certificates: required }`),
     parse(`tls: { ${files} }\ninsecure: true`),
     parse(`tls: { ${files} }`, '127.0.0.1'),
   ])
-    expect(() => requireAuthentication(other, 'open')).not.toThrow();
+    expect(() => requireAuthentication(other, openAccess)).not.toThrow();
 });
 
 test("a name's second address counts, even if its first is a loopback address", () => {

@@ -1,6 +1,6 @@
 /** A node serves other hosts only with TLS and authenticated callers, unless it has the setting `insecure`. */
 
-import type { AccessMode } from '../core/cluster-map/access-policy.ts';
+import { type AccessPolicy, isSubject } from '../core/cluster-map/access-policy.ts';
 import { type Config, ownMember } from './config.ts';
 import { ConfigError } from './config-error.ts';
 import { isLoopback } from './host.ts';
@@ -48,13 +48,22 @@ export function requiresCredentials(config: Ports): boolean {
   return mustBeSecure(config) && clients === 'required' && clientCertificates !== 'required';
 }
 
-/** Throws ConfigError if neither certificates nor access control authenticate the clients, which would all be rejected. */
-export function requireAuthentication(config: Config, mode: AccessMode | undefined): void {
-  if (!requiresCredentials(config) || config.tls.clientCertificates !== 'off' || mode === 'enforce') return;
+/** Throws ConfigError if no client could authenticate, either with a certificate or with a token. */
+export function requireAuthentication(config: Config, policy: AccessPolicy | undefined): void {
+  if (!requiresCredentials(config) || config.tls.clientCertificates !== 'off') return;
+  // An administrator can stop enforcing permissions while the nodes run, and they must still be able to restart.
+  if (policy !== undefined && (policy.mode === 'enforce' || acceptsTokens(config, policy))) return;
   const { clientPort, httpPort } = ownMember(config);
   throw new ConfigError([
     `the client port ${clientPort} and HTTP port ${httpPort} on ${config.listen.host} would serve other hosts without authenticating them, ` +
-      'because tls.client_certificates is off and the cluster does not enforce access control. To secure the node, set ' +
+      'because tls.client_certificates is off and the cluster has no access tokens. To secure the node, set ' +
       `tls.client_certificates to required, or to optional if some clients use access tokens. ${insecureAdvice}`,
   ]);
+}
+
+function acceptsTokens({ access }: Config, { tokens, identities }: AccessPolicy): boolean {
+  return (
+    tokens.length > 0 ||
+    (access.jwt !== undefined && identities.some(({ certificates }) => certificates.some(isSubject)))
+  );
 }

@@ -152,7 +152,7 @@ export class Node {
       } finally {
         await closeWaitingPort();
       }
-      requireAuthentication(config, layout.map.access?.mode);
+      requireAuthentication(config, layout.map.access);
       await node.#open(overrides.openClientPort ?? startServer);
     } catch (error) {
       await node.stop({ deadlineMs: 0 });

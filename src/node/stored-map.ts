@@ -59,7 +59,8 @@ export async function adoptStoredMap(
     throw removedNode(map, layout.self.id, config.storage.path);
   requireRegion(map, layout.self, config.storage.path);
   requireShards(map, layout.self);
-  if (config.access.jwt !== undefined && identity.format < newestFormat) requireSubjects(map.access);
+  if (config.access.jwt !== undefined && hasServed && identity.format < newestFormat)
+    requireSubjects(map.access, config.tls.clientCertificates !== 'off');
   if (config.initialClusterState === 'standalone' && !isOneMachine(membersOf(map))) {
     throw new IdentityError(
       'other-layout',

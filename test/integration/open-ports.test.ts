@@ -136,6 +136,10 @@ test('without client certificates, a node starts once its cluster enforces permi
   expect(await statuses(node, stranger, operator)).toEqual(['401 403', '200 200']);
   await change(node, operator, { mode: 'ACCESS_MODE_OPEN' });
   expect(await statuses(node, stranger, operator)).toEqual(['401 403', '200 200']);
+  await node.stop();
+
+  // A change of the mode must not keep a node from coming back after a crash.
+  expect(await statuses(await start('off', same), stranger, operator)).toEqual(['401 403', '200 200']);
 });
 
 test('an upgrade that would lock out callers without credentials fails at the start, and can be rolled back', {
