@@ -12,7 +12,15 @@ import { logOf, runStep } from './run-step.ts';
 import { gateSteps, installSteps, namedSteps } from './select-steps.ts';
 import { nightlyJobs, type Phase, phases, releaseJobs, type Step } from './step.ts';
 import { nightlySteps, releaseSteps } from './steps.ts';
-import { flakyTests, passedFiles, resultLine, type StepResult, slowestFiles, totalsLine } from './summary.ts';
+import {
+  failedTests,
+  flakyTests,
+  passedFiles,
+  resultLine,
+  type StepResult,
+  slowestFiles,
+  totalsLine,
+} from './summary.ts';
 
 const tiers = {
   gate: { script: '.ci/run', description: 'Runs the checks that every change must pass.' },
@@ -198,7 +206,7 @@ function printSummary(results: readonly StepResult[]): void {
   const flaky = flakyTests(results);
   if (flaky.length > 0) console.log(`\nFlaky tests:\n${flaky.join('\n')}`);
   console.log(`\nThe steps took ${Math.round(process.uptime())} s.`);
-  for (const failure of failures) console.log(resultLine(failure));
+  for (const failure of failures) console.log([resultLine(failure), ...failedTests(failure)].join('\n'));
   if (failures.some(({ name }) => name !== finalCheck))
     console.log(`To run only the steps that haven't passed, run ${resumeCommand}`);
   console.log(totalsLine(results));

@@ -1,6 +1,13 @@
 import { expect, test } from 'vitest';
 import { omissions } from './results.ts';
-import { flakyTests, passedFiles, type StepResult, testsNeverRun, totalsLine } from './summary.ts';
+import {
+  failedTests,
+  flakyTests,
+  passedFiles,
+  type StepResult,
+  testsNeverRun,
+  totalsLine,
+} from './summary.ts';
 
 function step(hasPassed: boolean, ...statuses: readonly string[]): StepResult {
   const assertionResults = statuses.map((status, index) => ({ status, fullName: `test ${index}` }));
@@ -16,6 +23,10 @@ test.each([
   ['failed steps without tests', [step(false), step(false)], '0 passed, 2 failed'],
 ])('counts %s', (_, results, line) => {
   expect(totalsLine(results)).toBe(line);
+});
+
+test('names the failed tests of a step', () => {
+  expect(failedTests(step(false, 'passed', 'failed'))).toEqual(['  a.test.ts: test 1']);
 });
 
 test('a second attempt skips the files that passed, unless no file explains the failure', () => {

@@ -15,6 +15,7 @@ interface TestResult {
   readonly status: string;
   readonly fullName: string;
   readonly tags?: readonly string[];
+  readonly failureMessages?: readonly string[];
 }
 
 export interface StepResult {
@@ -26,9 +27,22 @@ export interface StepResult {
 }
 
 const slowestFilesMax = 10;
+const failedTestsMax = 5;
 
 export function resultLine({ name, hasPassed, seconds }: StepResult): string {
   return `${hasPassed ? 'ok  ' : 'FAIL'} ${String(seconds).padStart(5)} s  ${name}`;
+}
+
+/** Names a step's first failed tests, each with the first line of its error. */
+export function failedTests({ files }: StepResult): string[] {
+  return files
+    .flatMap(({ name, assertionResults }) =>
+      assertionResults
+        .filter(({ status }) => status === 'failed')
+        .map(({ fullName, failureMessages = [] }) => [name, fullName, failureMessages[0]?.split('\n')[0]]),
+    )
+    .slice(0, failedTestsMax)
+    .map((parts) => `  ${parts.filter((part) => part !== undefined).join(': ')}`);
 }
 
 /** Counts tests. A step that failed without a failed test counts as one failure. */
