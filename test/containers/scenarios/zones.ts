@@ -89,6 +89,7 @@ export async function run(shop: Namespace): Promise<void> {
     );
     await shop.sh(`kubectl set env deployment/shop-controller SETTINGS='${JSON.stringify({ ...settings, isInstall: true })}'
       kubectl rollout status deployment/shop-controller
+      kubectl patch $(kubectl get pv -o name | grep /${shop.name}-) --patch 'spec: {capacity: {storage: 40Gi}}'
       kubectl delete pvc --all --wait=false`);
     await shop.deletePods(three.join(' '));
     const log = (): Promise<string> => shop.sh('kubectl logs deployment/shop-controller');
