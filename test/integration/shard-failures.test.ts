@@ -195,6 +195,7 @@ test("a shard restarts with its machine's settings and the current certificate",
         shards: 2,
       },
     ],
+    initial_cluster_state: 'new',
     tls: { ...tls, clients: 'optional', client_certificates: 'optional' },
   };
   for (const name of [tls.certificate, tls.key]) renameSync(join(cwd, 'certs', name), join(cwd, name));

@@ -110,7 +110,7 @@ test('an operator starts, monitors, restarts and replaces machines', async () =>
     .poll(() => kindred('status'), { ...poll, interval: 1000 })
     .toMatch(
       new RegExp(
-        `2 of 2 machines up.*\nmachine +shards.*\na +2/2 +127.0.0.1:${portA} +a +up +100.0%.*\nb +2/2 .*\n! warning: a could found a second.*\n$`,
+        `2 of 2 machines up.*\nmachine +shards.*\na +2/2 +127.0.0.1:${portA} +a +up +100.0%.*\nb +2/2 .*\n$`,
       ),
     );
 
@@ -222,7 +222,12 @@ test('a stopping machine finishes a request that needs another of its shards', a
       shards: 2,
     },
   ];
-  const settings = { cluster: { partitions: 16 }, members, timeouts: { drain_ms: 60_000 } };
+  const settings = {
+    cluster: { partitions: 16 },
+    members,
+    initial_cluster_state: 'new',
+    timeouts: { drain_ms: 60_000 },
+  };
   writeFileSync(join(folder, 'kindred.yaml'), JSON.stringify(withTolerantSettings(settings)));
   const machine = new Machine(folder, port, '--node', 'a', '--engine', 'memory');
   await machine.ready();
