@@ -340,7 +340,8 @@ class Fuzzer {
     if (how === 'silent') this.#problem(at, `no response within ${responseWithinMs} ms`);
     else if (how === 'let-go') this.#count('watching');
     else if (grpcStatus !== undefined) {
-      this.#count(`grpc ${grpcStatus}`);
+      // A call with a wrong method or content type gets both an HTTP error and a gRPC status.
+      this.#count(httpStatus === 200 ? `grpc ${grpcStatus}` : `http ${httpStatus}`);
       const code = Number(grpcStatus);
       if (!Number.isInteger(code) || code < 0 || code > 16)
         this.#problem(at, `status ${grpcStatus} is not defined`);
