@@ -18,6 +18,8 @@ const replacements: Readonly<Record<string, string>> = {
   'src/main.ts': `const startsNodes = ['server', 'dev', 'test-server'].includes(process.argv[2]);
 // The upgrade step for scripts that start a disposable cluster, and don't run "kindred cluster init".
 if (process.argv[2] === 'server') process.env.KINDRED_INITIAL_CLUSTER_STATE ??= 'new';
+// The upgrade step for an open cluster that other hosts can reach. A test names such a host under the reserved domain "invalid".
+if (process.argv.some((word) => word.includes('.invalid:'))) process.env.KINDRED_INSECURE = 'true';
 await import(startsNodes ? ${current('bin/kindred.js')} : './released-main.ts');
 `,
   'test/support/clusters/local-nodes.ts': `import { clientsOf } from '../grpc/client-port.ts';

@@ -80,8 +80,8 @@ export class SecuredCluster {
       await this.kindred('access', 'identity', name, '--role', 'admin');
     await this.kindred('access', 'role', 'data', '--allow', 'read,write,delete:*');
     await this.kindred('access', 'identity', 'application', '--role', 'data');
-    this.#applicationToken = (await this.kindred('token', 'create', 'application')).trim();
-    this.#environment['KINDRED_TOKEN'] = (await this.kindred('token', 'create', 'operator')).trim();
+    this.#applicationToken = await this.#tokenOf('application');
+    this.#environment['KINDRED_TOKEN'] = await this.#tokenOf('operator');
     await this.kindred('access', 'mode', 'enforce');
   }
 
@@ -135,8 +135,16 @@ export class SecuredCluster {
     return this.kindred('backup', ...this.#repository);
   }
 
-  restore(): Promise<string> {
-    return this.kindred('restore', ...this.#repository);
+  /** A restore enforces its source's permissions, and a backup has no tokens, so the operator and the application need new ones. */
+  async restore(): Promise<void> {
+    await this.kindred('access', 'identity', 'operator', '--role', 'admin');
+    this.#environment['KINDRED_TOKEN'] = await this.#tokenOf('operator');
+    await this.kindred('restore', ...this.#repository);
+    this.#applicationToken = await this.#tokenOf('application');
+  }
+
+  async #tokenOf(identity: string): Promise<string> {
+    return (await this.kindred('token', 'create', identity)).trim();
   }
 
   [Symbol.asyncDispose](): Promise<void> {
