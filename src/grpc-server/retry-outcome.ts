@@ -45,3 +45,7 @@ export function afterUnknownAttempt({ code, message, detail }: ItemStatus): Item
     detail: detail && { ...detail, writeOutcome: WriteOutcome.WRITE_OUTCOME_UNKNOWN, safeToRetry: true },
   };
 }
+
+export function isOutcomeUnknown({ detail }: ItemStatus): boolean {
+  return detail?.writeOutcome === WriteOutcome.WRITE_OUTCOME_UNKNOWN;
+}

@@ -30,6 +30,7 @@ import {
   shortfallOf,
 } from '../../core/failure.ts';
 import type { NodeId } from '../../core/identity.ts';
+import { mostHelpful } from './next-replica.ts';
 import type { Held, ReadCoreOptions, ReadStep, Response } from './read-options.ts';
 import { absentDigest, type Digest, meetsGroup, mergeResponses } from './read-responses.ts';
 
@@ -399,7 +400,9 @@ export class ReadCore {
     const nodes: NodeId[] = [];
     let bits = promisedBits;
     while (!this.#isMetBy(bits)) {
-      const next = this.#mostHelpful(bits);
+      const next = mostHelpful(this.#options.candidates, this.#askedBits | bits, (bit) =>
+        this.#helps(bit, bits),
+      );
       if (next === undefined) return undefined;
       nodes.push(next);
       bits |= this.#bitOf(next);
@@ -407,26 +410,12 @@ export class ReadCore {
     return nodes;
   }
 
-  /**
-   * Returns the best replica to query next. Each unqueried replica is ranked by how many of its groups still
-   * need responses. The first candidate wins a tie.
-   */
-  #mostHelpful(bits: number): NodeId | undefined {
-    const { candidates } = this.#options;
-    let best: NodeId | undefined;
-    let bestHelps = 0;
-    for (let index = 0; index < candidates.length; index++) {
-      const bit = 1 << index;
-      if (((this.#askedBits | bits) & bit) !== 0) continue;
-      let helps = 0;
-      for (let at = 0; at < this.#groups.length; at++) {
-        if ((this.#bitsOfGroup(at) & bit) !== 0 && this.#lacksResponses(at, bits)) helps++;
-      }
-      if (helps <= bestHelps) continue;
-      best = candidates[index];
-      bestHelps = helps;
-    }
-    return best;
+  /** Returns how many of a replica's groups need more responses than those of `bits`. */
+  #helps(bit: number, bits: number): number {
+    let helps = 0;
+    for (let at = 0; at < this.#groups.length; at++)
+      if ((this.#bitsOfGroup(at) & bit) !== 0 && this.#lacksResponses(at, bits)) helps++;
+    return helps;
   }
 
   #isMetBy(bits: number): boolean {

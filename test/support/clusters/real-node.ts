@@ -21,8 +21,8 @@ import {
 import { root } from '../../../tools/command.ts';
 import { MetricSamples } from './metric-samples.ts';
 import { program } from './program.ts';
-import { selfFoundingFlags } from './tolerant-settings.ts';
 import { settledWithinMs } from './settled.ts';
+import { selfFoundingFlags } from './tolerant-settings.ts';
 import { until, waitFor } from './until.ts';
 
 const logKept = 200_000;
