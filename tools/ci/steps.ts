@@ -172,7 +172,7 @@ export const releaseSteps: readonly Step[] = [
     phase: 'alone',
     command: asRoot('containers', 'kubernetes'),
     needs: ['container-tools', 'conda-packages', 'pod-runtime'],
-    minutesMax: 50,
+    minutesMax: 70,
   },
   ...testGroups.flatMap(testSteps),
   ...compatibilitySteps(),
