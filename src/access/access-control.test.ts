@@ -79,7 +79,12 @@ test.each<[string, Partial<PresentedCredentials>, string, string]>([
   ['a lowercase scheme', { authorization: `bearer  ${alice.text}` }, 'alice', ''],
   ['a certificate of this cluster', certificate('alice', 'kindred://shop/client/alice'), 'alice', ''],
   ['a name that the identity lists', certificate('x', 'spiffe://shop/bob'), 'bob', ''],
-  ['a certificate of another cluster', certificate('x', 'kindred://blog/client/alice'), '', 'names "alice"'],
+  [
+    'a certificate of another cluster',
+    certificate('x', 'kindred://blog/client/alice'),
+    '',
+    '--certificate kindred://blog/client/alice',
+  ],
   ['a certificate of a node', certificate('alice', 'kindred://shop/node/alice'), '', 'names "alice"'],
   ['a certificate with the name of a subject', certificate('x', 'jwt:ann'), '', 'names "x"'],
   ['no credentials', {}, '', 'authentication is required'],

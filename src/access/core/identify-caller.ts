@@ -7,6 +7,7 @@ import { type AccessToken, anonymous } from '../../core/cluster-map/access-polic
 import type { Failure } from '../../core/failure.ts';
 import { permissionText, type Target, type Verb } from '../../core/permission.ts';
 import type { PresentedCredentials } from '../../grpc-server/core/caller-rights.ts';
+import { bearerUri } from '../../tls/core/bearer.ts';
 import type { Caller } from '../../tls/core/caller.ts';
 import type { AccessTable } from './access-table.ts';
 import type { Rights } from './rights.ts';
@@ -99,6 +100,12 @@ function byCertificate(table: AccessTable, certificate: Caller | undefined): Ide
   const identity = (certificate && table.bearerOf(certificate)) ?? anonymous;
   const rights = table.rightsOf(identity);
   if (rights !== undefined) return { kind: 'known', identity, rights, untilMicros: forEver };
+  const bearer = certificate?.bearer;
+  // Only another cluster ID keeps a client's certificate from matching the identity of its name.
+  if (bearer?.kind === 'client' && table.rightsOf(bearer.name) !== undefined)
+    return unknown(
+      `the certificate belongs to the cluster "${bearer.cluster}": to accept it here, run "kindred access identity ${bearer.name} --certificate ${bearerUri(bearer)}"`,
+    );
   if (certificate !== undefined) {
     const name = certificate.bearer?.name ?? certificate.commonName;
     return unknown(

@@ -27,6 +27,9 @@ async function initCluster(run: CommandRun): Promise<void> {
   const giveUpMs = performance.now() + client.timeoutMs;
   const hasTime = (): boolean => performance.now() + pauseMs < giveUpMs;
   let founded = false;
+  run.explainInterrupt(
+    'interrupted: the cluster may have been founded. It is safe to run the command again\n',
+  );
   for (let noted = ''; ; await sleep(pauseMs)) {
     try {
       const { clusterId, ...response } = await client.query(ClusterServiceDefinition, 'initCluster', {});
