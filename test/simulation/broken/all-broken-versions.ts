@@ -56,5 +56,6 @@ export function brokenVersionOf(name: string): BrokenVersion {
   const version = allBrokenVersions.find((candidate) => candidate.name === name);
   if (version !== undefined) return version;
   const names = allBrokenVersions.map((candidate) => `  ${candidate.name}`).join('\n');
-  throw new Error(`unknown planted bug ${JSON.stringify(name)}. Valid names:\n${names}`);
+  // The list is long, and a parent process keeps only the end of the output.
+  throw new Error(`the valid names are:\n${names}\nunknown planted bug ${JSON.stringify(name)}`);
 }
