@@ -17,7 +17,7 @@ export class ClusterMetrics extends MetricSet {
   );
   readonly warning = this.gauge(
     'kindred_warning',
-    'Always 1, and present only while the node reports a warning. `subject` is the machine or bucket that the warning concerns.',
+    'Always 1, and present only while the node reports a warning. `subject` is the bucket that the warning concerns.',
     'kind',
     'subject',
   );
