@@ -159,22 +159,26 @@ function httpGate(
   };
 }
 
-/** Metrics name buckets, identities and members, so a caller without a certificate needs the same permission as for `kindred status`. */
+/** Metrics name buckets, identities and members, so every caller needs the same permission as for `kindred status`. */
 async function metricsProblem(
   request: IncomingMessage,
   access: CallerAccess | undefined,
 ): Promise<string | undefined> {
-  if (callerAt(request) !== undefined) return undefined;
+  const certificate = callerAt(request);
   const { authorization } = request.headers;
   await access?.verify(authorization);
   const rights = access?.rightsOf({
     authorization,
-    certificate: undefined,
+    certificate,
     address: request.socket.remoteAddress,
   });
-  if (rights !== undefined && rights.rejection('inspect', { kind: 'cluster' }) === undefined)
-    return undefined;
-  return '/metrics requires a client certificate, or the header "authorization: Bearer TOKEN" with a token that has the permission inspect:*';
+  // A node that has no cluster yet has no permissions to check, and no buckets or identities to reveal.
+  const isAllowed =
+    rights === undefined
+      ? certificate !== undefined
+      : rights.rejection('inspect', { kind: 'cluster' }) === undefined;
+  if (isAllowed) return undefined;
+  return '/metrics requires a client certificate or the header "authorization: Bearer TOKEN", for an identity that has the permission inspect:*';
 }
 
 /** The troubleshooting advice that is included in each port's error messages. */

@@ -19,6 +19,7 @@ import { TestAuthority, TestCredentials } from '../support/tls/test-authority.ts
 const credentials = new TestCredentials();
 let stranger: SendOptions & { readonly ca: string };
 let admin: SendOptions;
+let scraper: SendOptions;
 
 beforeAll(async () => {
   const authority = await TestAuthority.create();
@@ -26,6 +27,8 @@ beforeAll(async () => {
   const { certificate: cert, key } = await authority.issue('client', 'admin');
   stranger = { ca: authority.certificate };
   admin = { ...stranger, cert, key };
+  const monitoring = await authority.issue('client', 'prometheus');
+  scraper = { ...stranger, cert: monitoring.certificate, key: monitoring.key };
 });
 afterAll(() => credentials.remove());
 
@@ -109,12 +112,22 @@ test('callers need credentials from the first request, and in every access mode'
   await expectStrangersRejected();
   expect(await statuses(node, admin, operator, tenant)).toEqual(['200 200', '200 200', '403 403']);
 
+  // A certificate needs the same permission as a token.
+  expect(await statuses(node, scraper)).toEqual(['401 403']);
+  await change(node, admin, {
+    role: { name: 'monitor', grants: [{ verbs: ['VERB_INSPECT'], bucket: '*' }] },
+  });
+  await change(node, admin, { identity: { name: 'prometheus', roles: ['monitor'] } });
+  expect(await statuses(node, scraper)).toEqual(['403 200']);
+  await change(node, admin, { identity: { name: 'prometheus' } });
+  expect(await statuses(node, scraper)).toEqual(['403 403']);
+
   // Outside the mode `enforce`, this identity would have every permission.
   await change(node, admin, { identity: { name: 'anonymous' } });
   for (const mode of ['ACCESS_MODE_REPORT', 'ACCESS_MODE_OPEN']) {
     await change(node, admin, { mode });
     await expectStrangersRejected();
-    expect(await statuses(node, admin, operator, tenant)).toEqual(['200 200', '200 200', '200 200']);
+    expect(await statuses(node, admin, operator, tenant, scraper)).toEqual(Array(4).fill('200 200'));
   }
 });
 
