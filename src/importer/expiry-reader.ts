@@ -9,6 +9,7 @@ import {
   type RowExpiry,
   readExpirationTime,
   readTtl,
+  suggestedTtlUnit,
   ttlUnitAdvice,
   ttlUnitOf,
 } from './row-expiry.ts';
@@ -31,7 +32,7 @@ export class ExpiryReader {
   readonly #nowMs: number;
   readonly #parse: (field: Field) => RowExpiry;
 
-  /** Throws UsageError if a TTL has no unit. */
+  /** Throws UsageError if a TTL has no unit, or if its name contradicts the unit. */
   constructor(options: ExpiryOptions, source: string, nowMs: number) {
     const { ttlField, expiryFormat, timeZone, zeroTtl } = options;
     this.#options = options;
@@ -46,6 +47,11 @@ export class ExpiryReader {
     const unit = ttlUnitOf(ttlField, expiryFormat);
     if (unit === undefined)
       throw new UsageError(`the TTL in ${namesText([ttlField])} needs a unit: ${ttlUnitAdvice(ttlField)}`);
+    const suggested = suggestedTtlUnit(ttlField) ?? unit;
+    if (suggested !== unit)
+      throw new UsageError(
+        `the name ${namesText([ttlField])} contradicts --expiry-format ${unit}. Use --expiry-format ${suggested}, or rename the field if it does hold ${unit}`,
+      );
     this.#parse = (field) => readTtl(field, unit, zeroTtl);
   }
 

@@ -36,6 +36,22 @@ test.each([
 });
 
 test.each([
+  ['ttl_days', 'days'],
+  ['ttlMinutes', 'minutes'],
+  ['TTL (hours)', 'hours'],
+  ['ttl_micro_seconds', 'microseconds'],
+])('the name %s suggests %s, and contradicts another unit', async (name, unit) => {
+  const input = `id,${name}\na,3\n`;
+  expect((await dryRun(input, '--ttl-field', name)).err).toContain(
+    `The name suggests --expiry-format ${unit}`,
+  );
+  expect(await dryRun(input, '--ttl-field', name, '--expiry-format', 'seconds')).toMatchObject({
+    code: 2,
+    err: expect.stringContaining(`Use --expiry-format ${unit}`),
+  });
+});
+
+test.each([
   ['pttl', 60],
   ['ttlMillis', 60],
   ['ttl_seconds', 60_000],
@@ -126,7 +142,11 @@ test.each<[string, Options, string]>([
   ['640316880000000000', { expiryField: 'n' }, '100 years'],
   ['135405648000000000', { expiryField: 'n' }, '100 years'],
   ['2030-10-27 02:30', { expiryField: 'n', timeZone: 'Europe/Berlin' }, 'occurs twice'],
-  ['2030-03-31 02:30', { expiryField: 'n', timeZone: 'Europe/Berlin' }, "doesn't occur"],
+  [
+    '2030-03-31 02:30',
+    { expiryField: 'n', timeZone: 'Europe/Berlin' },
+    "doesn't occur in the time zone Europe/Berlin",
+  ],
 ])('the cell %s is a bad row with %j', async (cell, options, cause) => {
   expect((await read(`id,n\na,${cell}`, options)).bad).toEqual([expect.stringContaining(cause)]);
 });

@@ -76,11 +76,18 @@ export function ttlUnitOf(name: string, format?: ExpiryFormat): TtlUnit | undefi
   return /(?<!milli|micro|nano)_(secs?|seconds)_?$/.test(words) ? 'seconds' : undefined;
 }
 
+/** Returns the unit that the end of a field's name mentions, even if it is one that the user has to confirm. */
+export function suggestedTtlUnit(name: string): TtlUnit | undefined {
+  const letters = name.toLowerCase().replace(/[^a-z]/g, '');
+  return ttlUnitOf(name) ?? TTL_UNITS.find((unit) => letters.endsWith(unit));
+}
+
 export function ttlUnitAdvice(name: string): string {
   const option = `use --ttl-field ${shellWord(name)}`;
-  return ttlUnitOf(name) === undefined
-    ? `${option} --expiry-format UNIT, where UNIT is ${TTL_UNITS.slice(0, -1).join(', ')} or ${TTL_UNITS.at(-1)}`
-    : option;
+  if (ttlUnitOf(name) !== undefined) return option;
+  const unit = suggestedTtlUnit(name);
+  const suggestion = unit === undefined ? '' : `. The name suggests --expiry-format ${unit}`;
+  return `${option} --expiry-format UNIT, where UNIT is ${TTL_UNITS.slice(0, -1).join(', ')} or ${TTL_UNITS.at(-1)}${suggestion}`;
 }
 
 export function readExpirationTime(field: Field, nowMs: number, options: TimeOptions): RowExpiry {
@@ -181,6 +188,6 @@ function localTime(localMs: number, zone: TimeZone | undefined): RowExpiry {
   return ms !== undefined && other === undefined
     ? { kind: 'time', ms }
     : invalid(
-        `${ms === undefined ? "doesn't occur" : 'occurs twice'} in that time zone, because the clocks change`,
+        `${ms === undefined ? "doesn't occur" : 'occurs twice'} in the time zone ${zone.name}, because the clocks change`,
       );
 }

@@ -3,10 +3,12 @@
 const dayMs = 86_400_000;
 
 export class TimeZone {
+  readonly name: string;
   readonly #format: Intl.DateTimeFormat;
 
   /** Takes a name such as Europe/Berlin, or an offset such as +01:00. Throws RangeError. */
   constructor(name: string) {
+    this.name = name;
     this.#format = new Intl.DateTimeFormat('en-US', { timeZone: name, timeZoneName: 'longOffset' });
   }
 
