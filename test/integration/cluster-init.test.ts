@@ -32,7 +32,9 @@ testWithAndWithoutShards('an authenticated caller founds the cluster, and only o
     expect.poll(async () => (await kindred(line, environment)).err);
 
   cluster.node('n1').start();
-  await errorOf('cluster init --timeout 3s').toMatch(/error: the node has no data, and is waiting for n2\b/);
+  await errorOf('cluster init --timeout 3s').toMatch(
+    /error: the node has no data, and is waiting for n2\b.*"kindred cluster init" can found a new cluster only once every member is up/,
+  );
   cluster.node('n2').start();
   await errorOf('status').toContain('waiting for "kindred cluster init"');
   const stranger = await kindred('cluster init', { KINDRED_CA: credentials['KINDRED_CA'] as string });

@@ -168,7 +168,7 @@ export class ClusterSearch {
   #initObstacle(problems: Survey['problems']): string | undefined {
     if (problems.size > 0) {
       const absent = this.#namesOf(problems);
-      return `the node has no data, and is waiting for ${absent}. Start ${absent} with the same configuration, or start this node with --join if the members or their addresses have changed. For a new cluster, start every member, and run "kindred cluster init"`;
+      return `the node has no data, and is waiting for ${absent}. Start ${absent} with the same configuration, or start this node with --join if the members or their addresses have changed. "kindred cluster init" can found a new cluster only once every member is up`;
     }
     const caller = this.#lastCaller;
     if (caller === undefined || this.#deps.env.clock.monotonicMs() > caller.atMs + callerMs) return undefined;
