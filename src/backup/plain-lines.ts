@@ -12,10 +12,12 @@ export interface PlainOptions {
   readonly base64: boolean;
   /** If true, CSV cells are not escaped for spreadsheets. */
   readonly raw: boolean;
+  /** If true, a CSV file includes the keys that expire, although it has no column for their expiration time. */
+  readonly ignoreExpiry?: boolean | undefined;
 }
 
 /** Why a key is missing from the file. */
-type Omission = 'siblings' | 'binary' | 'group';
+type Omission = 'siblings' | 'binary' | 'group' | 'expiry';
 /** Why a key is missing from the file, or how it differs from the stored key. */
 export type Warning = Omission | 'crdt' | 'attributes' | 'escaped';
 
@@ -66,6 +68,7 @@ export function plainLine({ key, result }: ScanRow, options: PlainOptions): Plai
     options.base64 ? formatBytes(bytes, 'base64') : decodeText(bytes),
   );
   if (keyCell === undefined || valueCell === undefined) return omitted('binary');
+  if (expireTime !== undefined && options.ignoreExpiry !== true) return omitted('expiry');
   const hasAttributes = Object.values(attributes).some((attribute) => attribute !== undefined);
   if (merged === undefined && hasAttributes) warnings.push('attributes');
   const escaped = options.raw ? undefined : escapedRow(keyCell, valueCell);
@@ -83,6 +86,8 @@ export const PLAIN_WARNINGS: Readonly<Record<Warning, string>> = {
   siblings: 'left out because of siblings. Resolve them with "kindred resolve", or add --on-conflict latest',
   binary: 'left out because CSV has no binary data. Add --base64, or use --format jsonl',
   group: 'left out because the CSV file has no column for groups. Use --format jsonl',
+  expiry:
+    'left out because the CSV file has no column for expiration times. Use --format jsonl to keep them, or add --ignore-expiry to write the keys without them',
   crdt: 'written as a JSON snapshot of a counter, set or other data type, which would be imported as a plain value',
   attributes: 'written without content type, metadata or expiration time. To keep them, use --format jsonl',
   escaped: `escaped so that a spreadsheet shows text, and marked with a third cell, ${ESCAPE_MARKER}. "kindred import" restores the original text. For other programs, add --raw`,

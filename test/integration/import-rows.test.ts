@@ -121,6 +121,22 @@ test('a plain export can be imported again, and reports the keys that it omits',
   expect(await exported('table --format jsonl')).toEqual(withoutGroup);
 });
 
+test('a CSV export makes no expiring key permanent without --ignore-expiry', async () => {
+  await run('put ttl/lasting 1');
+  await run('put ttl/session 2 --ttl 1h');
+  await run('update ttl/visits --count 3 --ttl 1h');
+  expect(await run('export --prefix ttl/ --format csv')).toMatchObject({
+    code: 1,
+    out: 'key,value\nttl/lasting,1\n',
+    err: expect.stringMatching(/2 keys were left out .*--format jsonl.*--ignore-expiry/),
+  });
+  expect(await run('export --prefix ttl/s --format csv --ignore-expiry')).toMatchObject({
+    code: 0,
+    out: 'key,value\nttl/session,2\n',
+  });
+  expect((await run('export --format jsonl --ignore-expiry')).code).toBe(2);
+});
+
 test('a CSV export escapes formulas unless it is raw', async () => {
   const raw = 'key,value\n=a,@b\n';
   await run('import', raw);

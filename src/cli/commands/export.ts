@@ -41,6 +41,7 @@ interface ExportFlags extends ConnectionFlags {
   readonly format: 'records' | PlainOptions['format'];
   readonly base64?: boolean;
   readonly raw?: boolean;
+  readonly ignoreExpiry?: boolean;
   readonly onConflict?: 'latest';
   readonly local?: boolean;
   readonly output?: string;
@@ -95,6 +96,10 @@ export function addExportCommand(program: Command, context: CommandContext): voi
     )
     .option('--base64', 'with JSON Lines or CSV, write all keys and values as base64')
     .option('--raw', 'with CSV, do not escape text that a spreadsheet would run as a formula')
+    .option(
+      '--ignore-expiry',
+      'with CSV, write keys that expire without their expiration time (default: skip them and exit with code 1)',
+    )
     .addOption(
       new Option(
         '--on-conflict <choice>',
@@ -122,19 +127,22 @@ function bucketOf(argument: string | undefined, { bucket }: ExportFlags): string
 function plainArguments(flags: ExportFlags): readonly string[] {
   return [
     ...(flags.format === 'records' ? [] : ['--format', flags.format]),
-    ...optionWords(flags, 'base64', 'raw', 'onConflict'),
+    ...optionWords(flags, 'base64', 'raw', 'ignoreExpiry', 'onConflict'),
   ];
 }
 
 async function runExport(run: CommandRun<ExportFlags>, argument: string | undefined): Promise<number> {
   const { flags, terminal } = run;
   const bucket = bucketOf(argument, flags);
-  const { output, json, format, prefix = '' } = flags;
+  const { output, json, format, ignoreExpiry, prefix = '' } = flags;
   if (json === true && output === undefined)
     throw new UsageError('--json requires --output, because the export itself goes to standard output');
-  if (flags.raw === true && format !== 'csv') throw new UsageError('--raw requires --format csv');
+  const [csvOption] = optionWords(flags, 'raw', 'ignoreExpiry');
+  if (csvOption !== undefined && format !== 'csv') throw new UsageError(`${csvOption} requires --format csv`);
   const plain =
-    format === 'records' ? undefined : { format, base64: flags.base64 === true, raw: flags.raw === true };
+    format === 'records'
+      ? undefined
+      : { format, base64: flags.base64 === true, raw: flags.raw === true, ignoreExpiry };
   const options = plainArguments(flags);
   if (plain === undefined && options.length > 0)
     throw new UsageError(`${options[0]} requires --format jsonl or --format csv`);
@@ -196,9 +204,9 @@ async function writeExport(
   if (flags.output !== undefined && plain !== undefined)
     await rename(pathInProgress(flags.output, flags), flags.output);
   reportEnd(run, state);
-  const { siblings, binary, group } = state.warnings ?? {};
+  const { siblings, binary, group, expiry } = state.warnings ?? {};
   if (siblings !== undefined) return CLIENT_EXIT.conflict;
-  return binary === undefined && group === undefined ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
+  return (binary ?? group ?? expiry) === undefined ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }
 
 function requestOf({ bucket, prefix, token }: ExportState): { range: KeyRange; resumeToken: Uint8Array } {
