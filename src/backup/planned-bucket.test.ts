@@ -24,6 +24,25 @@ test('keeps the settings of an existing bucket and reports those that differ fro
   expect([exists, had]).toEqual([true, { write_level: 'two' }]);
 });
 
+test("a new bucket gets at least the cluster's default replication, unless the user chooses", () => {
+  const single = { name: 'carts', replication: 1 };
+  const cluster = { cluster: { replication: 3 }, members: [{}, {}, {}, {}], buckets: [] };
+  expect(planBucket(single, 'carts', cluster)).toMatchObject({ replicas: 3, had: { replication: '1' } });
+  expect(planBucket({ ...single, replication: 4 }, 'carts', cluster).replicas).toBe(4);
+  expect(planBucket(single, 'carts', cluster, 1).replicas).toBe(1);
+  expect(planBucket(single, 'carts', { ...cluster, buckets: [single] }).had).toEqual({});
+
+  const regional = {
+    members: ['eu', 'eu', 'eu', 'us', 'us'].map((region) => ({ region })),
+    buckets: [{ name: 'default', copies: { eu: 3, us: 2 } }],
+  };
+  const copiesOf = (saved: object): unknown =>
+    planBucket({ ...single, ...saved }, 'carts', regional).settings['copies'];
+  expect(copiesOf({})).toEqual({ eu: 3 });
+  expect(copiesOf({ copies: { us: 1 } })).toEqual({ us: 2 });
+  expect(copiesOf({ replication: 3, copies: { eu: 2, us: 1 } })).toEqual({ eu: 2, us: 1 });
+});
+
 const inRegions = (...regions: readonly string[]) => ({
   members: regions.map((region) => ({ region })),
   buckets: [{ name: 'default', copies: { [regions.at(-1) as string]: 1 } }],

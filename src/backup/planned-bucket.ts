@@ -11,6 +11,7 @@ import type { BucketSettings } from './backup-folder.ts';
 
 /** The parts of `kindred cluster export` that a restore needs. */
 export interface ClusterConfiguration {
+  readonly cluster?: { readonly replication?: number };
   readonly members: readonly { readonly region?: string }[];
   readonly buckets: readonly BucketSettings[];
 }
@@ -48,8 +49,12 @@ export function planBucket(
   cluster: ClusterConfiguration,
   replication?: number,
 ): PlannedBucket {
-  const settings = fittingSettings(saved, cluster, replication);
   const present = cluster.buckets.find((one) => one.name === name);
+  const fitting = fittingSettings(saved, cluster, replication);
+  // The copies of a bucket that spans regions are always a deliberate choice.
+  const keepsReplicas =
+    present !== undefined || replication !== undefined || Object.keys(saved['copies'] ?? {}).length > 1;
+  const settings = keepsReplicas ? fitting : withDefaultReplicas(fitting, cluster);
   const plan = settingsPlan(saved, settings, present);
   const actual = present ?? settings;
   const replicas = Number(actual['replication']);
@@ -64,6 +69,18 @@ export function planBucket(
     betterReplicas: second === undefined && replicas < wanted ? wanted : undefined,
     isLinearizable: actual['conflict_policy'] === 'linearizable',
   };
+}
+
+/** Raises the replicas to the cluster's default. In a region, that is the number of copies that the bucket `default` has there. */
+function withDefaultReplicas(settings: Settings, cluster: ClusterConfiguration): Settings {
+  const [region] = Object.keys(settings['copies'] ?? {});
+  const usual = cluster.buckets.find(({ name }) => name === 'default')?.['copies'] as
+    | RegionCopies
+    | undefined;
+  const wanted = region === undefined ? cluster.cluster?.replication : usual?.[region];
+  const replication = Math.min(wanted ?? 0, membersIn(cluster, region));
+  if (replication <= Number(settings['replication'])) return settings;
+  return { ...settings, replication, ...(region !== undefined && { copies: { [region]: replication } }) };
 }
 
 /** Removes the settings that say how many replicas a bucket has, and where they are. */

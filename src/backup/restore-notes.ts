@@ -13,6 +13,7 @@ export interface RestoreFlags extends ConnectionFlags {
   readonly check?: boolean;
   readonly allowIncomplete?: boolean;
   readonly keepPermissions?: boolean;
+  readonly merge?: boolean;
   readonly bucket?: string;
   readonly into?: string;
   readonly replication?: number;
@@ -32,7 +33,28 @@ export function rejectOtherPolicy(
     `bucket ${name} already exists, but its conflict_policy is not ${policy} as in the backup. Nothing was restored. Your options are:
   for a new cluster: restart its nodes with empty data directories, after setting "buckets": [{"name": "${name}", "conflict_policy": "${policy}"}] in their configuration files
   to restore it under another name: ${restoreCommand(source, { ...flags, bucket: name, into: withSuffix(name, '-old') })}
-  to merge it anyway: ${restoreCommand(source, { ...flags, bucket: name, into: name })}`,
+  to merge it anyway: ${restoreCommand(source, { ...flags, bucket: name, into: name, merge: true })}`,
+  );
+}
+
+/** `begun` is the start time of the backup. */
+export function bucketInUseError(
+  { name, isLinearizable }: PlannedBucket,
+  begun: string,
+  source: readonly string[],
+  flags: RestoreFlags,
+): UsageError {
+  const copy = { ...flags, bucket: flags.bucket ?? name, into: withSuffix(name, '-old') };
+  const rewind = clusterCommand(flags, 'rewind', ...source, '--bucket', name, '--dry-run');
+  // A rewind can't rename a bucket, and needs a complete backup.
+  const canRewind = flags.into === undefined && flags.allowIncomplete !== true;
+  const options = [
+    ...(canRewind ? [`to return its keys to their saved values, preview a rewind: ${rewind}`] : []),
+    `to restore it under another name: ${restoreCommand(source, copy)}`,
+    `to resume an interrupted restore, or to merge anyway: ${restoreCommand(source, { ...flags, merge: true })}`,
+  ];
+  return new UsageError(
+    `bucket ${name} is in use, so a restore could bring back keys that were deleted since ${begun}${isLinearizable ? ', and keep values that are older than the saved ones' : ''}. Nothing was restored. Your options are:\n  ${options.join('\n  ')}`,
   );
 }
 
@@ -46,6 +68,7 @@ export function restoreCommand(source: readonly string[], flags: RestoreFlags): 
     'bucket',
     'into',
     'replication',
+    'merge',
   );
   return clusterCommand(flags, 'restore', ...source, ...options);
 }
@@ -103,6 +126,8 @@ function settingsNote(
       return `bucket ${name} has a replication factor of ${settings['replication']}${lowered.join('')}`;
     if (had['copies'] === '')
       return `bucket ${name} had no regions, so its copies are ${textOf(settings['copies'])}${lowered.join('')}`;
+    if (Number(settings['replication']) > Number(had['replication']))
+      return `bucket ${name} had a replication factor of ${had['replication']}, and now has ${settings['replication']}, which is this cluster's default`;
     if ('copies' in had) {
       const leader = 'leader_region' in settings ? `. Its leader region is ${settings['leader_region']}` : '';
       const now = textOf(settings['copies'] ?? settings['replication']);

@@ -69,16 +69,48 @@ async function replicasOf(node: LocalNode): Promise<Record<string, unknown>> {
   );
 }
 
-test('the advice after a restore from one node onto three gives every bucket three replicas', async () => {
+test('a restore from one node onto three gives every bucket three replicas', async () => {
   const from = await start(1, { name: 'default' }, { name: 'carts' }, accounts);
   await run(from, 'put', 'ann', '50', '--bucket', 'accounts');
   const directory = await backUp(from);
   const to = await start(3);
   const restored = await run(to, 'restore', directory);
-  expect(restored.err.match(/\w+(?= has only 1 replica)/g)?.sort()).toEqual(['accounts', 'carts']);
-  await follow(to, restored);
+  expect(restored.err.match(/\w+(?= had a replication factor of 1, and now has 3)/g)?.sort()).toEqual([
+    'accounts',
+    'carts',
+  ]);
   expect(await replicasOf(to)).toEqual({ default: 3, carts: 3, accounts: 3 });
   expect((await run(to, 'get', 'ann', '--bucket', 'accounts')).out).toBe('50');
+});
+
+test('the advice for buckets with too few replicas works', async () => {
+  const from = await start(1, { name: 'default' }, { name: 'carts' }, accounts);
+  await run(from, 'put', 'ann', '50', '--bucket', 'accounts');
+  const cluster = await startLocalNodes(3, { cluster: { replication: 1, partitions: 64 } });
+  onTestFinished(() => cluster.stop());
+  const to = cluster.node('n1');
+  await follow(to, await run(to, 'restore', await backUp(from)));
+  expect(await replicasOf(to)).toEqual({ default: 3, carts: 3, accounts: 3 });
+  expect((await run(to, 'get', 'ann', '--bucket', 'accounts')).out).toBe('50');
+});
+
+test('a restore revives no deleted key of a bucket in use, and its advice works', async () => {
+  const [from, to] = [
+    await start(1, { name: 'default' }, accounts),
+    await start(1, { name: 'default' }, accounts),
+  ];
+  for (const key of ['ann', 'bob']) await run(from, 'put', key, '50', '--bucket', 'accounts');
+  const directory = await backUp(from);
+  await run(to, 'restore', directory);
+  for (const node of [from, to]) {
+    await run(node, 'delete', 'ann', '--bucket', 'accounts');
+    const rejected = await runCommandLine(node.address, ['restore', directory]);
+    const deleted = await runCommandLine(node.address, ['get', 'ann', '--bucket', 'accounts']);
+    expect([rejected.code, deleted.code]).toEqual([2, 4]);
+    expect(await follow(node, rejected)).toContain('would create "ann"');
+    for (const bucket of ['accounts', 'accounts-old'])
+      expect((await run(node, 'get', 'ann', '--bucket', bucket)).out).toBe('50');
+  }
 });
 
 test('--replication sets the replication factor of new buckets', async () => {
@@ -192,7 +224,7 @@ test('only an unproven bucket that has had a transaction needs --allow-unproven,
     const directory = newDirectory();
     const restores = [
       ['restore', directory, '--check'],
-      ['restore', directory],
+      ['restore', directory, '--merge'],
     ];
     for (const args of [['backup', directory], ...restores])
       expect((await run(node, ...args)).err).not.toContain('transaction');
@@ -202,7 +234,7 @@ test('only an unproven bucket that has had a transaction needs --allow-unproven,
     expect(proven).not.toContain('"hadTransactions": true');
     const unproven = proven.replace('"isWhole"', '"hadTransactions"');
     writeFileSync(manifest, unproven.replace('"isWhole": true', '"hadTransactions": false'));
-    expect((await runCommandLine(node.address, ['restore', directory])).code).toBe(2);
+    expect((await runCommandLine(node.address, ['restore', directory, '--merge'])).code).toBe(2);
     for (const args of [...restores.map((one) => [...one, '--allow-unproven']), ['export', 'accounts']]) {
       const { err } = await run(node, ...args);
       expect(err.match(/^.*has had transactions/gm)).toEqual(['bucket accounts has had transactions']);

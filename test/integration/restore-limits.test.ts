@@ -78,7 +78,7 @@ test('lowered limits reject no stored data', async () => {
   const directory = await backUp(from);
   await run(to, 'restore', directory);
   for (const { name } of buckets) expect(await contents(to, name)).toEqual(await contents(from, name));
-  expect(await run(to, 'restore', directory)).toContain('exact: 16 records, 16 already present');
+  expect(await run(to, 'restore', directory, '--merge')).toContain('exact: 16 records, 16 already present');
 
   // A client can't lift the limits by using the operation ID with which nodes forward an import.
   async function* requests() {
@@ -125,7 +125,7 @@ test('removed members of a linearizable once-set stay removed', async () => {
   await from.clients.keyValue.update({ key, changes: [vouchers([used, unused], [used]), count] });
   const directory = await backUp(from);
   await run(to, 'restore', directory);
-  expect(await run(to, 'restore', directory)).toContain('exact: 1 record, 1 already present');
+  expect(await run(to, 'restore', directory, '--merge')).toContain('exact: 1 record, 1 already present');
   const { value } = await to.clients.keyValue.update({ key, changes: [vouchers([used], [])] });
   expect([value?.count, value?.fields['vouchers']?.onceSet?.members.map(String)]).toEqual(['-7', ['unused']]);
 });

@@ -22,7 +22,8 @@ const cluster = {
 };
 const { getAccess, changeAccess } = AccessServiceDefinition.methods;
 const access = { ...AccessServiceDefinition, methods: { getAccess, changeAccess } };
-const imports = { ...ExportServiceDefinition, methods: { import: ExportServiceDefinition.methods.import } };
+const { rewind: _, ...transfers } = ExportServiceDefinition.methods;
+const imports = { ...ExportServiceDefinition, methods: transfers };
 const { getTopology } = TopologyServiceDefinition.methods;
 const topology = { ...TopologyServiceDefinition, methods: { getTopology } };
 
@@ -45,12 +46,16 @@ let isMemberDown: boolean;
 /** The number of ChangeAccess requests that succeed before the rest fail. */
 let changesMax: number;
 let clusterAheadMs: number;
+let clusterUid: string | undefined;
+/** What an export finds in each bucket. The others are empty. */
+let contents: Record<string, 'records' | 'denied'>;
 
 beforeAll(async () => {
   server = createServer();
   server.add(cluster, {
     exportConfiguration: async () => ({
       configuration: JSON.stringify({ members, buckets: present }),
+      clusterUid,
     }),
     advanceRevisions: async () => ({}),
     createBucket: async ({ name }: { name: string }) => {
@@ -76,6 +81,12 @@ beforeAll(async () => {
     },
   });
   server.add(imports, {
+    async *export({ range }) {
+      const found = contents[range?.bucket ?? ''];
+      if (found === 'denied') throw new ServerError(Status.PERMISSION_DENIED, 'may not read');
+      yield { records: [], resumeToken: Buffer.of(1) };
+      yield { records: found === undefined ? [] : [{ key: { key: Buffer.from('a') } }], done: true };
+    },
     async *import(requests, { signal }) {
       for await (const { records } of requests) {
         const bucket = records[0]?.key?.bucket ?? '';
@@ -105,6 +116,8 @@ beforeEach(() => {
   changed = [];
   isMemberDown = false;
   clusterAheadMs = 0;
+  clusterUid = undefined;
+  contents = {};
   changesMax = Number.POSITIVE_INFINITY;
 });
 
@@ -159,7 +172,7 @@ test('Ctrl-C ends a restore with the command for the same buckets', async () => 
   const { code, err } = await running;
   expect([code, err]).toEqual([
     1,
-    expect.stringContaining(`kindred restore ${folder} --bucket carts --into old\n`),
+    expect.stringContaining(`kindred restore ${folder} --bucket carts --into old --merge\n`),
   ]);
 });
 
@@ -204,14 +217,34 @@ test('rejects a bucket with a different conflict policy before changing anything
   expect((await run('restore', folder, '--bucket', 'users', '--into', 'users')).code).toBe(0);
 });
 
-test('warns that restoring an old backup into an existing bucket may bring back deleted keys', async () => {
-  const warning = 'bucket carts already exists, and the backup is from';
-  present.push({ name: 'carts', conflict_policy: 'siblings' });
-  expect((await run('restore', backup('fresh'))).err).not.toContain(warning);
+test('an old backup is merged into a bucket that has data only with --merge', async () => {
+  const folder = backup('old');
+  present.push({ name: 'users', conflict_policy: 'siblings' });
+  contents = { users: 'records' };
   clusterAheadMs = 25 * 3_600_000;
-  const { code, err } = await run('restore', backup('old'));
-  expect([code, err]).toEqual([0, expect.stringContaining(warning)]);
-  expect(err).not.toContain('bucket users already exists');
+  const { code, err } = await run('restore', folder);
+  expect([code, created, imported]).toEqual([2, [], []]);
+  expect(err).toMatch(/bucket users is in use.*kindred rewind .*--into users-old\n.* --merge\n/s);
+  expect((await run('restore', folder, '--bucket', 'carts', '--into', 'users')).code).toBe(2);
+  expect((await run('restore', folder, '--merge')).code).toBe(0);
+  contents = {};
+  expect((await run('restore', folder)).code).toBe(0);
+});
+
+test('needs --merge for a linearizable bucket that may have data, and for an emptied source bucket', async () => {
+  const [folder, own] = [backup('recent'), backup('own', { clusterUid: 'same' })];
+  const intoLocks = ['restore', folder, '--bucket', 'users', '--into', 'locks'];
+  present.push({ name: 'users', conflict_policy: 'siblings' });
+  present.push({ name: 'locks', conflict_policy: 'linearizable' });
+  contents = { users: 'records', locks: 'denied' };
+  expect(await run(...intoLocks)).toMatchObject({ code: 1, err: expect.stringMatching(/not read.*--merge/) });
+  contents['locks'] = 'records';
+  expect([(await run(...intoLocks)).code, imported]).toEqual([2, []]);
+  // Other buckets still have the tombstones of recent deletions.
+  expect((await run('restore', folder)).code).toBe(0);
+  [contents, clusterUid, clusterAheadMs] = [{}, 'same', 25 * 3_600_000];
+  expect((await run('restore', own)).code).toBe(2);
+  expect((await run('restore', own, '--bucket', 'carts', '--into', 'users')).code).toBe(0);
 });
 
 test('a check and a restore say that a backup omits roles and quotas', async () => {

@@ -1,7 +1,6 @@
 import { stat } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { type Command, Option } from 'commander';
-import { clusterTimeMs } from '../../backup/cluster-time.ts';
 import { identitiesIn } from '../../backup/core/cluster-identity.ts';
 import type { ImportTotals } from '../../backup/import-run.ts';
 import { requireOneCluster } from '../../backup/one-cluster.ts';
@@ -20,12 +19,12 @@ import {
 } from '../../backup/restore-notes.ts';
 import { type Protection, protectRestoredData } from '../../backup/restore-protection.ts';
 import { bucketImport, createBucket, hasCounter, planBuckets } from '../../backup/restore-run.ts';
+import { rejectUnsafeMerge } from '../../backup/restore-target.ts';
 import type { SavedBackup, SavedBucket } from '../../backup/saved-backup.ts';
 import { grouped } from '../../core/failure.ts';
 import { copiesMax } from '../../core/layout/owner-class.ts';
 import { shellWord } from '../../core/shell-words.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
-import type { ClusterClient } from '../../toolkit/client/client.ts';
 import { CallFailure } from '../../toolkit/client/failure.ts';
 import { addConnectionOptions } from '../../toolkit/client/request-options.ts';
 import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
@@ -34,11 +33,12 @@ import { clusterCommand, optionWords } from '../../toolkit/output/suggested-comm
 import { type Terminal, UsageError } from '../../toolkit/output/terminal.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 import { addSourceOptions, openSource, type SourceFlags, singleValue } from '../backup-source.ts';
+import { listUnder } from '../help.ts';
 import { wholeNumber } from '../number-options.ts';
 import { listBackups, printSettings } from './restore-list.ts';
 
 export function addRestoreCommand(program: Command, context: CommandContext): void {
-  addConnectionOptions(
+  const command = addConnectionOptions(
     addSourceOptions(program.command('restore').description('verify a backup, then merge it into a cluster')),
   )
     .addOption(
@@ -71,14 +71,21 @@ export function addRestoreCommand(program: Command, context: CommandContext): vo
         "leave this cluster's roles, identities and access mode as they are, even if the backup's cluster was stricter",
       ).conflicts(['list', 'settings']),
     )
+    .addOption(
+      new Option(
+        '--merge',
+        'resume a restore, or restore into buckets that are in use, even if that brings back deleted keys or keeps older linearizable values',
+      ).conflicts(['list', 'settings']),
+    )
     .option('-b, --bucket <name>', 'restore only this bucket', singleValue)
     .option('--into <name>', 'restore the --bucket under this name, creating the bucket if necessary')
     .option(
       '--replication <copies>',
-      'replication factor of the buckets that the restore creates, in each of their regions (default: as in the backup)',
+      'replication factor of the buckets that the restore creates, in each of their regions (default: as in the backup, but at least the cluster default)',
       wholeNumber(1, copiesMax),
     )
     .action(clientAction(context, restore));
+  listUnder(command, 'Inspection options:', ['--check', '--list', '--settings']);
 }
 
 type Flags = RestoreFlags & SourceFlags & { readonly list?: boolean; readonly settings?: boolean };
@@ -120,7 +127,7 @@ async function restoreBuckets(
   const { bucket, into, json } = flags;
   const { manifest } = backup;
   const report: RestoreReport = { buckets: [], notes, incomplete: new Set() };
-  run.whenUnknown = 'run the command again; restoring twice is safe';
+  run.whenUnknown = 'run the command again with --merge, which resumes the restore';
   run.whenNotApplied = 'only the last step was rejected, and anything that was restored before it remains';
   run.soFar = () => (report.buckets.length > 0 ? reportJson(report) : undefined);
   const note = (text: string): void => {
@@ -145,7 +152,7 @@ async function restoreBuckets(
   let unfinished = 'the restore is incomplete. It is safe to run it again';
   let hasLinearizableCounters = false;
   try {
-    const { planned, protection } = await prepare(client, backup, buckets, flags, note);
+    const { planned, protection } = await prepare(run, backup, buckets, note, interrupted);
     const timeLeft = new TimeLeft();
     const progressText = (): string => {
       const done = report.buckets.reduce((sum, { totals }) => sum + totals.done, 0);
@@ -197,7 +204,7 @@ async function restoreBuckets(
       unfinished =
         'interrupted. The counts may omit records that were already stored. It is safe to run the restore again';
     if (!isWhole && report.buckets.length > 0)
-      run.note(`${unfinished}: ${restoreCommand(backup.words, flags)}`);
+      run.note(`${unfinished}: ${restoreCommand(backup.words, { ...flags, merge: true })}`);
   }
   const isRestored = isWhole && report.buckets.every(({ totals }) => totals.failed === 0);
   if (isRestored) for (const text of await nextSteps(run, backup, report)) note(text);
@@ -212,7 +219,7 @@ async function nextSteps(
 ): Promise<string[]> {
   if (incomplete.size > 0)
     return [
-      `the restore is incomplete. To fill the gaps in ${[...incomplete].join(', ')}, restore an earlier backup with --bucket NAME. Keys that were deleted since that backup may then reappear`,
+      `the restore is incomplete. To fill the gaps in ${[...incomplete].join(', ')}, restore an earlier backup with --bucket NAME --merge. Keys that were deleted since that backup may then reappear`,
     ];
   if (flags.repo === undefined || flags.bucket !== undefined) return [];
   const saved = identitiesIn(backup.nodes);
@@ -241,17 +248,19 @@ async function rejectFile(path: string, flags: RestoreFlags): Promise<void> {
 
 /** Sets up permissions and missing buckets before any record is sent, so that a rejected restore fails early. Throws UsageError and CallFailure. */
 async function prepare(
-  client: ClusterClient,
-  { manifest, words }: SavedBackup,
+  { client, flags }: CommandRun<Flags>,
+  backup: SavedBackup,
   buckets: readonly SavedBucket[],
-  flags: RestoreFlags,
   note: (text: string) => void,
+  interrupted: AbortSignal,
 ): Promise<{ readonly planned: readonly PlannedBucket[]; readonly protection: Protection | undefined }> {
+  const { manifest, words } = backup;
   await requireOneCluster(client);
   const names = buckets.map(({ name }) => name);
   const planned = await planBuckets(client, manifest, names, flags);
   // With --into, the user has chosen the target bucket deliberately.
   if (flags.into === undefined) for (const one of planned) rejectOtherPolicy(one, words, flags);
+  await rejectUnsafeMerge(client, backup, planned, flags, interrupted);
   const protection = await protectRestoredData(client, manifest, flags);
   for (const text of restoredNotes(protection?.changes ?? [])) note(text);
   // Advance the revision counter past the revisions that the source cluster used. Do this before creating the buckets, because
@@ -261,29 +270,12 @@ async function prepare(
     const request = { bucket: linearizable.name, minRevision: manifest.recentRevision };
     await client.mutate(ClusterServiceDefinition, 'advanceRevisions', request);
   }
-  const isOld = planned.some(({ exists }) => exists) && (await mayBeOld(client, manifest.begun));
   for (const one of planned) {
     if (!one.exists) await createBucket(client, one);
     for (const text of bucketNotes(one, words, flags)) note(text);
-    if (one.exists && (isOld || one.settings['conflict_policy'] === 'linearizable'))
-      note(
-        `bucket ${one.name} already exists, and the backup is from ${manifest.begun}: if keys were deleted from it since then, they may reappear`,
-      );
   }
   return { planned, protection };
 }
-
-async function mayBeOld(client: ClusterClient, begun: string): Promise<boolean> {
-  try {
-    return (await clusterTimeMs(client)) - Date.parse(begun) > dayMs;
-  } catch (error) {
-    if (error instanceof CallFailure) return true;
-    throw error;
-  }
-}
-
-/** One day. Buckets that aren't linearizable keep tombstones for slightly longer than this. */
-const dayMs = 24 * 3_600_000;
 
 interface RestoreReport {
   readonly buckets: RestoredBucket[];
