@@ -153,19 +153,17 @@ function attemptOf(method: Method, call: CallHeaders, request: Buffer | undefine
   if (!method.writes) return readAttempt;
   const options = optionsOf(method, request);
   const first = (options?.requestId?.length ?? 0) > 0 ? writeWithIdAttempt : writeAttempt;
-  const attempt =
-    followsUnknownAttempt(options) || hasRetriedItem(method, request) ? markedRetryAttempt : first;
+  const attempt = followsUnknownAttempt(options) ? markedRetryAttempt : withItems(first, method, request);
   return call.isRetry() ? { ...attempt, isRetry: true } : attempt;
 }
 
 /** An error that ends a batch also describes its items, which can have their own options. */
-function hasRetriedItem({ name, fullName }: Method, request: Buffer | undefined): boolean {
+function withItems(own: Attempt, { name, fullName }: Method, request: Buffer | undefined): Attempt {
   const shape = name === 'BatchWrite' ? shapeOf(fullName) : undefined;
-  return (
-    shape !== undefined &&
-    request !== undefined &&
-    decodedSize(shape, request, Number.POSITIVE_INFINITY).hasRetry
-  );
+  if (shape === undefined || request === undefined) return own;
+  const { hasRetry, hasItemWithoutId } = decodedSize(shape, request, Number.POSITIVE_INFINITY);
+  if (!hasRetry) return own;
+  return own.hasRequestId || !hasItemWithoutId ? markedRetryAttempt : { ...own, followsUnknown: true };
 }
 
 /** Returns whether a gRPC library may retry the call. The server rejects automatic retries of writes without a request ID. */

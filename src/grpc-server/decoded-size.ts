@@ -24,6 +24,8 @@ export interface DecodedSize {
   readonly options: Uint8Array | undefined;
   /** True if a field named `retry` is set at any depth, as in the options of a batch's item. */
   readonly hasRetry: boolean;
+  /** True if an item of a top-level list has no `request_id` at any depth. */
+  readonly hasItemWithoutId: boolean;
 }
 
 export interface MessageShape {
@@ -73,6 +75,8 @@ export function decodedSize(shape: MessageShape, message: Uint8Array, bytesMax: 
   let outermost: string | undefined;
   let options: Uint8Array | undefined;
   let hasRetry = false;
+  let hasId = false;
+  let hasItemWithoutId = false;
   // The reader throws at the same errors as in the decoder, but skipping a field with its help would allocate a view.
   const skip = (wireType: WireType): void => {
     if (wireType === WireType.Varint) while (((message[reader.pos++] ?? 0) & 0x80) !== 0);
@@ -96,8 +100,11 @@ export function decodedSize(shape: MessageShape, message: Uint8Array, bytesMax: 
         bytes += field.bytes;
         if (field.isCounted && ++items > itemsMax) isTooLong = true;
         if (field.name === 'retry' && message[reader.pos] !== 0) hasRetry = true;
+        if (depth === 0) hasId = false;
+        else if (field.name === 'request_id') hasId = message[reader.pos] !== 0;
         if (field.shape === undefined) skip(wireType);
         else scan(field.shape, reader.uint32() + reader.pos, depth + 1);
+        if (depth === 0 && field.isList && !hasId) hasItemWithoutId = true;
         if (depth === 0 && field.name === 'options') options = message.subarray(start, reader.pos);
       } else if (field?.isList === true && wireType === WireType.LengthDelimited) {
         const packedEnd = reader.uint32() + reader.pos;
@@ -120,6 +127,7 @@ export function decodedSize(shape: MessageShape, message: Uint8Array, bytesMax: 
     excess: bytes > bytesMax || isTooLong ? (outermost ?? 'message') : undefined,
     options,
     hasRetry,
+    hasItemWithoutId,
   };
 }
 

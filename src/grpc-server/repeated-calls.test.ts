@@ -104,6 +104,36 @@ test('a full node reports an unknown outcome for a write that its caller has mar
   await slow;
 });
 
+test('a resent batch is safe to retry only if each of its items has a request ID', async () => {
+  await start({ requestsInFlightMax: 1 });
+  let release: () => void = () => {};
+  port.coordination.before = () => new Promise<void>((resolve) => (release = resolve));
+  const slow = clients.keyValue.get({ key });
+  await expect.poll(() => port.coordination.reads).toBe(1);
+  const resent = { requestId, retry: true };
+  for (const [options, items, safeToRetry] of [
+    [undefined, [resent, { requestId }], true],
+    [{ requestId }, [resent, undefined], true],
+    [{ retry: true }, [{ requestId }], true],
+    [undefined, [resent, undefined], false],
+    [undefined, [{ retry: false }, resent], false],
+    [{ retry: true }, [undefined], false],
+  ] as const) {
+    const mutations = items.map(
+      (own) => ({ op: { $case: 'put', value: { key, value, options: own } } }) as const,
+    );
+    const failure = await failureOf(async (call) => {
+      for await (const _ of clients.keyValue.batchWrite({ mutations, options }, call));
+    });
+    expect(failure, JSON.stringify([options, items])).toMatchObject({
+      code: 8,
+      detail: { writeOutcome: 2, safeToRetry },
+    });
+  }
+  release();
+  await slow;
+});
+
 test('a full node reports an unknown outcome for a retried write', async () => {
   await start({ requestsInFlightMax: 1 });
   let release: () => void = () => {};

@@ -37,12 +37,12 @@ export function followsUnknownAttempt(options: Partial<WriteOptions> | undefined
   );
 }
 
-/** Returns the rejection of a retry whose earlier attempt may still take effect. */
-export function afterUnknownAttempt({ code, message, detail }: ItemStatus): ItemStatus {
+/** Returns the rejection of a retry whose earlier attempt may still take effect. A batch may be unsafe to retry, if an item has no ID. */
+export function afterUnknownAttempt({ code, message, detail }: ItemStatus, safeToRetry = true): ItemStatus {
   return {
     code,
-    message: `${message}. This applies only to the latest attempt: an earlier one with the same request ID may have been applied`,
-    detail: detail && { ...detail, writeOutcome: WriteOutcome.WRITE_OUTCOME_UNKNOWN, safeToRetry: true },
+    message: `${message}. This applies only to the latest attempt: an earlier one ${safeToRetry ? 'with the same request ID ' : ''}may have been applied`,
+    detail: detail && { ...detail, writeOutcome: WriteOutcome.WRITE_OUTCOME_UNKNOWN, safeToRetry },
   };
 }
 

@@ -64,7 +64,9 @@ function withUnknownOutcome(item: ItemStatus, attempt: Attempt): ItemStatus {
   const { code, message, detail } = item;
   const { isRetry, endsOthers, followsUnknown } = attempt;
   if (!isRetry && endsOthers !== true)
-    return followsUnknown === true && scopeOf(item) === 'attempt' ? afterUnknownAttempt(item) : item;
+    return followsUnknown === true && scopeOf(item) === 'attempt'
+      ? afterUnknownAttempt(item, attempt.hasRequestId)
+      : item;
   if (detail?.writeOutcome !== WireOutcome.WRITE_OUTCOME_NOT_APPLIED) return item;
   return {
     code: code === status.DEADLINE_EXCEEDED ? code : status.ABORTED,

@@ -131,6 +131,14 @@ test('the reason must match the request', () => {
   expect(violations(lastWins.put('v', 0, 1, undefined, { outcome: notApplied(9, 7) }))).toHaveLength(1);
 });
 
+test('the error of a resent batch is safe to retry if and only if all its items have request IDs', () => {
+  const problems = (more: Partial<WriteAttempt>): readonly number[] =>
+    [true, false].map((isSafe) => write(unknown(8, 13, isSafe), { endedBatch: 'resent', ...more }).length);
+  expect(problems({ requestId: 'aa', batchLacksId: false })).toEqual([0, 1]);
+  expect(problems({ requestId: 'aa', batchLacksId: true })).toEqual([1, 0]);
+  expect(problems({ batchLacksId: true })).toEqual([1, 0]);
+});
+
 test('only a delete that reads no quorum of its own can fail for lack of a context', () => {
   const remove = (more: Partial<WriteAttempt>): readonly string[] =>
     violations(new HandMadeHistory().delete(0, 5, undefined, { outcome: notApplied(14, 4), ...more }));

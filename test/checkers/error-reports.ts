@@ -6,7 +6,7 @@
  * RESOURCE_EXHAUSTED mean that nothing was applied. DEADLINE_EXCEEDED and ABORTED mean an unknown outcome, except in a few
  * documented cases. A marked retry has an unknown outcome under any code, unless the request itself is invalid. The reason must match the request: for example, RETRY_UNSAFE requires a write without a request ID,
  * and REQUEST_FORGOTTEN requires a marked retry and a replica that has lost data. An unknown
- * outcome is safe to retry if and only if the write has a request ID. Codes that only the server produces must have a detail.
+ * outcome is safe to retry if and only if every write that it describes has a request ID. Codes that only the server produces must have a detail.
  * INTERNAL with a detail is always a violation.
  *
  * A success must report the responses that its level requires and the fsyncs that its durability requires. Hints count only at ANY
@@ -133,17 +133,18 @@ export function errorReports(key: KeyHistory, run: RunHistory): readonly Violati
 }
 
 function writeProblem(key: KeyHistory, attempt: WriteAttempt): string | undefined {
-  const { outcome, requestId } = attempt;
+  const { outcome, requestId, batchLacksId } = attempt;
+  const hasIds = requestId !== undefined && batchLacksId !== true;
   switch (outcome.kind) {
     case 'done':
       return writeReportProblem(key, attempt as DoneWrite);
     case 'not-applied':
       return failureProblem(key, attempt, outcome.code, outcome.reason, 'not-applied');
     case 'unknown':
-      if (outcome.safeToRetry && requestId === undefined && attempt.endedBatch !== 'resent') {
+      if (outcome.safeToRetry && !hasIds) {
         return 'its outcome is unknown and it has no request ID, but it is marked safe to retry';
       }
-      if (!outcome.safeToRetry && requestId !== undefined && outcome.reason !== undefined) {
+      if (!outcome.safeToRetry && hasIds && outcome.reason !== undefined) {
         return 'it has a request ID, but is marked unsafe to retry';
       }
       return failureProblem(key, attempt, outcome.code, outcome.reason, 'unknown');

@@ -59,6 +59,8 @@ export interface WriteAttempt {
   readonly isRetry?: boolean | undefined;
   /** Set if the outcome is that of a whole batch. The batch is `resent` if any of its items set `retry`. */
   readonly endedBatch?: 'new' | 'resent' | undefined;
+  /** True if the outcome is that of a whole batch, and one of its items has no request ID. */
+  readonly batchLacksId?: boolean | undefined;
   readonly invokedMs: number;
   /** Infinity if the client never got a response. */
   returnedMs: number;

@@ -251,9 +251,12 @@ export class ClientCalls {
         replies[index] = this.#writeEnded(item, at(attempts, index), itemResult(status, response));
       },
     );
-    const isResent = attempts.some(({ isRetry }) => isRetry === true);
+    const ended = {
+      endedBatch: attempts.some(({ isRetry }) => isRetry === true) ? 'resent' : 'new',
+      batchLacksId: attempts.some(({ requestId }) => requestId === undefined),
+    };
     return attempts.map((attempt, index) => {
-      if (replies[index] === undefined) Object.assign(attempt, { endedBatch: isResent ? 'resent' : 'new' });
+      if (replies[index] === undefined) Object.assign(attempt, ended);
       return replies[index] ?? this.#writeEnded(at(items, index), attempt, missing(end));
     });
   }
