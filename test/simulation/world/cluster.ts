@@ -576,8 +576,8 @@ export class Cluster {
   }
 
   #mortalRecords(bucket: string, key: string): readonly MortalRecord[] | undefined {
-    // No run lasts for the default grace period, so only a step of the clocks can age a record that much.
-    const agingMs = this.#graceMs === undefined ? this.faults.firstClockStepMs : 0;
+    // No run lasts for the default grace period, so only a step of most clocks can age a record that much.
+    const agingMs = this.#graceMs === undefined ? this.faults.majorityStepMs : 0;
     if (agingMs === undefined) return undefined;
     return this.observer
       .mortal(bucket, key)

@@ -75,6 +75,20 @@ test.each<[kind: string, fields: Twice, reported: readonly string[]]>([
   expect(reported).toEqual(expected);
 });
 
+test.each([
+  { nodes: ['n1', 'n2', 'n3'], stepped: ['n1'], atMs: undefined },
+  { nodes: ['n1', 'n2'], stepped: ['n1'], atMs: undefined },
+  { nodes: ['n1', 'n2', 'n3'], stepped: ['n1', 'n2'], atMs: 10 },
+  { nodes: ['n1'], stepped: ['n1'], atMs: 10 },
+])('only a majority of the clocks moves the time: $stepped of $nodes', async ({ nodes, stepped, atMs }) => {
+  const world = new TestWorld();
+  const { injector } = injectorFor(world);
+  const step = { id: 1, atMs: 10, forMs: 30, kind: 'clock-step', nodes: stepped, byMs: 5 } as const;
+  injector.schedule({ ...planOf(1), nodes, faults: [step] }, 0);
+  await world.pass(100);
+  expect(injector.majorityStepMs).toBe(atMs);
+});
+
 test('a client that is cut off twice reconnects after both faults end', async () => {
   const world = new TestWorld();
   const { injector } = injectorFor(world);

@@ -3,7 +3,7 @@
 import { mapKeyOf } from '../../../src/core/bytes.ts';
 import type { MemoryLoss } from '../../checkers/history.ts';
 import { EventOwner } from '../kernel/scheduler.ts';
-import type { FaultPlan, SeedPlan } from '../plan/seed-plan.ts';
+import { type FaultPlan, machineOf, type SeedPlan } from '../plan/seed-plan.ts';
 import { Bottleneck } from './bottleneck.ts';
 import { type DiskCopy, keyPrefix } from './simulated-disk.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
@@ -28,13 +28,15 @@ const pauses: ReadonlySet<FaultPlan['kind']> = new Set(['suspend', 'freeze', 'sl
 
 type CrashFault = Extract<FaultPlan, { readonly kind: 'crash' }>;
 
+const machineCount = (nodes: readonly string[]): number => new Set(nodes.map(machineOf)).size;
+
 export class FaultInjector {
   /** The data losses so far, for the checkers. */
   readonly memoryLosses: MemoryLoss[] = [];
   /** The faults with an intensity, such as freezes and low disks, in the order in which they began. */
   readonly periods: FaultPeriod[] = [];
-  /** When the first `clock-step` fault began. */
-  firstClockStepMs: number | undefined;
+  /** When a `clock-step` fault first moved the clocks of a majority of the machines. The others overrule a minority. */
+  majorityStepMs: number | undefined;
   /** The faults that have begun, in order. */
   readonly begun: { readonly fault: FaultPlan; readonly atMs: number }[] = [];
   injected = 0;
@@ -53,6 +55,8 @@ export class FaultInjector {
   /** Faults that begin with the next cluster map. */
   #forNextMap: (() => void)[] = [];
   #healed = false;
+  /** The number of machines in the plan. */
+  #machines = 0;
   /** True if the run lasts long enough for an unrepairable corrupt record to be dropped. */
   #givesUpCorruption = false;
 
@@ -64,6 +68,7 @@ export class FaultInjector {
 
   /** Schedules the plan's faults relative to `startMicros`. */
   schedule(plan: SeedPlan, startMicros: number): void {
+    this.#machines = machineCount(plan.nodes);
     this.#givesUpCorruption = plan.repair?.graceMs !== undefined;
     for (const fault of plan.faults) {
       const atMicros = startMicros + fault.atMs * 1000;
@@ -282,7 +287,8 @@ export class FaultInjector {
         const jump = (byMs: number): void => {
           for (const node of fault.nodes) this.#process(node).clock.jump(byMs * 1000);
         };
-        this.firstClockStepMs ??= this.#world.scheduler.nowMicros / 1000;
+        if (2 * machineCount(fault.nodes) > this.#machines)
+          this.majorityStepMs ??= this.#world.scheduler.nowMicros / 1000;
         jump(fault.byMs);
         this.#lasts(fault.id, fault.forMs, () => jump(-fault.byMs));
         break;
