@@ -30,7 +30,7 @@ test('names are unique', () => {
 
 test('rejects an unknown name and lists the valid ones', () => {
   expect(() => brokenVersionOf('no-such-bug')).toThrow(
-    /"no-such-bug"[\s\S]*\n {2}dots-reused-after-forgetting\n/,
+    /\n {2}dots-reused-after-forgetting\n[\s\S]*"no-such-bug"$/,
   );
 });
 
