@@ -76,6 +76,20 @@ test('exception: a retry is applied again after a restore if the backup lacks it
   expect(await restored.get('k')).toEqual(['1']);
 });
 
+test('exception: a retry is applied again after a restore if its linearizable value has expired since the backup', async () => {
+  const original = await startWithBackups('linearizable');
+  await original.put('k', 'v', { ...ttl(30), ...first });
+  await original.backUp();
+  expect(original.saved()).toHaveLength(1);
+  const restored = await startWithBackups('linearizable');
+  await restored.cluster.advance(60_000);
+  restored.saved(original.saved());
+  await restored.restore();
+  expect(await restored.get('k')).toEqual([]);
+  await restored.put('k', 'v', { ...ttl(30), ...retry });
+  expect(await restored.get('k')).toEqual(['v']);
+});
+
 test('exception: a resent put that claims to be a first attempt is applied again by a replica that has missed it', async () => {
   cluster = await SimulatedCluster.start({
     buckets: [{ name: 'latest', conflict_policy: 'last-write-wins' }],

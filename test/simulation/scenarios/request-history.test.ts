@@ -173,6 +173,15 @@ describe('before a new disk has copied the history', () => {
     await expectReplay(cluster, 'n3', retry);
     await cluster.put('n3', 'k', 'last', ownId(3));
   });
+
+  test('exception: an unmarked retry is applied again if a new disk and a stopped replica hide its first attempt', async () => {
+    const cluster = await replaceDisk();
+    await cluster.kill('n1');
+    for (const key of keys) {
+      await cluster.put('n3', key, 'old', unmarked);
+      expect(await cluster.get('n3', key)).toEqual(['old']);
+    }
+  });
 });
 
 describe('a new disk copies the history of its peers', () => {
