@@ -14,8 +14,6 @@ const shownBy: Readonly<Record<string, readonly string[]>> = {
   ],
   'Kindred remembers a request ID for at least 10 minutes': [
     'exception: a retry after 10 minutes is applied again if no replica has its request ID',
-    'exception: a retry is applied again after a restore if the backup lacks its key',
-    'exception: a retry is applied again after a restore if its linearizable value has expired since the backup',
     'exception: an unmarked retry is applied again if a new disk and a stopped replica hide its first attempt',
   ],
   'A write with `retry: false` or a start deadline is a first attempt': [

@@ -66,6 +66,7 @@ export function backupRequest(bucket: string, { local, allowIncomplete }: Backup
     local,
     allowIncomplete,
     omitExpired: true,
+    includeRecentDeadKeys: true,
     wholeTransactions: true,
     reportTransactions: true,
     resumeToken: noBytes,

@@ -30,6 +30,7 @@ import {
   type ScanStreamOptions,
   serveScan,
 } from '../scan/api/scan-stream.ts';
+import { recentDeletion, recentExpiry } from './core/dead-keys.ts';
 import { isExpiredRecord } from './core/expired-record.ts';
 import { boundToken, unboundToken } from './core/export-token.ts';
 import { exportedLinearizable, exportedRecord, exportedValue } from './exported-record.ts';
@@ -37,7 +38,7 @@ import { type ImportDependencies, ImportRecords } from './import-records.ts';
 import { replicaMerge, withAvailableLease } from './merged-replicas.ts';
 import { hasHadTransactions } from './past-transactions.ts';
 import { rewindKey } from './rewind-key.ts';
-import { readMs, WholeExport, type WholeExportDependencies } from './whole-export.ts';
+import { type DeadKeyRow, readMs, WholeExport, type WholeExportDependencies } from './whole-export.ts';
 
 export interface ExportingNode extends ScanningNode {
   readonly wholeExports: WholeExportDependencies;
@@ -87,8 +88,11 @@ export async function exportRecords(
       const named = namedRange(request.range, node.buckets, node.limits);
       const needsProof = request.wholeTransactions === true && request.allowIncomplete !== true;
       if (needsProof && named.bucket.conflictPolicy === 'linearizable')
-        whole = new WholeExport(node.wholeExports, named, (key) =>
-          readRecord(named.bucket, key, linearizable, node),
+        whole = new WholeExport(
+          node.wholeExports,
+          named,
+          (key) => readRecord(named.bucket, key, linearizable, node),
+          deadKeyRowOf(request, () => cutoffOf(node)),
         );
       return exportOf(request, named, whole, call, node);
     });
@@ -101,13 +105,28 @@ export async function exportRecords(
   }
 }
 
+/** Without a confirmed time, nothing counts as expired or old. An import handles such records. */
+function cutoffOf(node: ExportingNode): number {
+  const time = node.confirmedTime();
+  return time.kind === 'confirmed' ? time.micros : 0;
+}
+
+function deadKeyRowOf(request: ExportRequest, nowMicros: () => number): DeadKeyRow | undefined {
+  if (request.includeRecentDeadKeys !== true) return undefined;
+  return (recordKey, state) => {
+    const deletion = recentDeletion(state, nowMicros());
+    return deletion && exportedRecord(recordKey, deletion);
+  };
+}
+
 function exportOf(
-  { range, resumeToken, local, reportTransactions, omitExpired, allowIncomplete = false }: ExportRequest,
+  request: ExportRequest,
   named: NamedRange,
   whole: WholeExport | undefined,
   call: StreamingCall<ExportResponse>,
   node: ExportingNode,
 ): ScanStreamOptions<ExportedRecord, ExportedRecord, ExportResponse> {
+  const { range, resumeToken, local, reportTransactions, omitExpired, allowIncomplete = false } = request;
   const { bucket } = named;
   const isLinearizable = bucket.conflictPolicy === 'linearizable';
   const target = ExportRequest.create({ range: { ...range, bucket: bucket.name } });
@@ -119,12 +138,8 @@ function exportOf(
   const corrections: ExportedRecord[] = [];
   let proof: ExportProof | undefined;
   let hadTransactions: boolean | undefined;
-  // Without a confirmed time, nothing counts as expired. An import handles expired values.
-  const cutoff = (): number => {
-    const time = node.confirmedTime();
-    return time.kind === 'confirmed' ? time.micros : 0;
-  };
-  let expiredMicros = cutoff();
+  let expiredMicros = cutoffOf(node);
+  const deadKeyRow = deadKeyRowOf(request, () => expiredMicros);
   const founding = node.foundingRecord();
   return {
     named,
@@ -137,15 +152,24 @@ function exportOf(
     withDeleted: true,
     replicas,
     witnesses: whole?.witnesses,
-    read: (recordKey) => whole?.read(recordKey) ?? readRecord(bucket, recordKey, strength, node),
+    read: async (recordKey) => {
+      const record = await (whole?.read(recordKey) ?? readRecord(bucket, recordKey, strength, node));
+      if (record !== undefined || !isLinearizable || deadKeyRow === undefined) return record;
+      // The response of a get doesn't say when an absent key was last written.
+      const scope = { bucket, deadlineMs: node.env.clock.monotonicMs() + readMs };
+      return deadKeyRow(recordKey, await node.wholeExports.steps.readFromLeader(scope, recordKey));
+    },
     rowOf: (found) => {
       if (found.kind === 'read')
         return { row: found.read, bytes: encodeMessage(ExportedRecord, found.read).length };
       const { recordKey } = found;
       const record = found.record as Uint8Array;
-      if (isLinearizable) return linearizableRow(node, bucket, recordKey, record, expiredMicros);
-      if (omitExpired === true && isExpiredRecord(record, expiredMicros)) return undefined;
-      return { row: exportedRecord(recordKey, decodeRecord(record, crc32)), bytes: record.length };
+      if (isLinearizable) return linearizableRow(node, bucket, recordKey, record, expiredMicros, deadKeyRow);
+      const isExpired = omitExpired === true && isExpiredRecord(record, expiredMicros);
+      if (isExpired && request.includeRecentDeadKeys !== true) return undefined;
+      const decoded = decodeRecord(record, crc32);
+      const kept = isExpired ? recentExpiry(decoded, expiredMicros) : decoded;
+      return kept && { row: exportedRecord(recordKey, kept), bytes: record.length };
     },
     onStart: async () => {
       if (resumeToken.length === 0) await whole?.witnesses.mark();
@@ -161,7 +185,7 @@ function exportOf(
         proof = { proven: false, reason: 'it was read without a quorum', retryable: false };
     },
     messageOf: ({ rows: records, progress, ...message }) => {
-      expiredMicros = cutoff();
+      expiredMicros = cutoffOf(node);
       return {
         ...message,
         resumeToken: boundToken(message.resumeToken, founding?.clusterUid),
@@ -201,21 +225,23 @@ async function sendCorrections(
   return proof;
 }
 
-/** Returns `undefined` if the key has no value. Only an incomplete export lists attached keys. */
+/** Returns `undefined` if the key is omitted. Only an incomplete export lists attached keys. */
 function linearizableRow(
   { scans }: ScanningNode,
   bucket: Bucket,
   recordKey: Uint8Array,
   bytes: Uint8Array,
   expiredMicros: number,
+  deadKeyRow: DeadKeyRow | undefined,
 ): MaybePromise<FoundRow<ExportedRecord> | undefined> {
+  const stored = decodeLinearizableRecord(bytes, crc32);
   const rowOf = (record: LinearizableRecord | undefined): FoundRow<ExportedRecord> | undefined => {
     const isLive = record !== undefined && (record.expiresAt ?? Number.POSITIVE_INFINITY) > expiredMicros;
-    const row = isLive ? exportedLinearizable(recordKey, record) : undefined;
+    const row =
+      (isLive ? exportedLinearizable(recordKey, record) : undefined) ?? deadKeyRow?.(recordKey, stored);
     return row && { row, bytes: bytes.length };
   };
-  const record = decodeLinearizableRecord(bytes, crc32);
-  return record.lease === undefined ? rowOf(record) : withAvailableLease(scans, bucket, record).then(rowOf);
+  return stored.lease === undefined ? rowOf(stored) : withAvailableLease(scans, bucket, stored).then(rowOf);
 }
 
 /** Reads and exports a key that its replicas disagree on. */

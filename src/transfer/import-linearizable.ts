@@ -10,10 +10,11 @@ import { stateAt } from '../core/crdt/typed-state.ts';
 import { invalid } from '../core/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { splitRecordKey } from '../core/layout/record-key.ts';
-import { type Change, PutRequest, UpdateRequest } from '../gen/kindred/v1/kv.ts';
+import { type Change, DeleteRequest, PutRequest, UpdateRequest } from '../gen/kindred/v1/kv.ts';
 import { ErrorReason, type MergedValue, Value, type WriteOptions } from '../gen/kindred/v1/types.ts';
 import { durationOfMs, timestampOf } from '../grpc-server/protobuf-time.ts';
 import { StatusError } from '../grpc-server/status.ts';
+import { deletion } from '../key-value/delete.ts';
 import { get } from '../key-value/get.ts';
 import { mergedValueOf } from '../key-value/merged-value.ts';
 import { execute, fromThisNode, type OperationDependencies } from '../key-value/operation.ts';
@@ -51,8 +52,7 @@ export async function importLinearizable(asked: LinearizableImport): Promise<Lin
   const [version] = live;
   if (version?.value !== undefined)
     return await putValue(asked, Value.decode(version.value), version.expiresAt);
-  // The value is deleted or expired.
-  if (state === undefined) return 'contained';
+  if (state === undefined) return await noteDeadKey(asked);
   return await updateValue(
     asked,
     mergedValueOf(state),
@@ -72,6 +72,19 @@ function gapOptions({ record, nowMicros }: LinearizableImport): Partial<WriteOpt
   const requestId = Buffer.alloc(requestIdBytes);
   requestId.writeDoubleBE(nowMicros);
   return { requestId, retry: false };
+}
+
+/** Leaves the gap of a deleted or expired key in a tombstone. A key that has a value stays as it is. */
+async function noteDeadKey(asked: LinearizableImport): Promise<LinearizableImportResult> {
+  const options = gapOptions(asked);
+  if (options === undefined) return 'contained';
+  const request = DeleteRequest.fromPartial({
+    key: splitRecordKey(asked.recordKey),
+    condition: { test: { $case: 'absent', value: true } },
+    options,
+  });
+  await execute(deletion, request, fromThisNode(asked.deadlineMs), asked.node);
+  return 'contained';
 }
 
 async function putValue(

@@ -4,6 +4,7 @@
  */
 
 import { splitRecordKey } from '../core/layout/record-key.ts';
+import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import { forEachConcurrently } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
@@ -26,6 +27,9 @@ export interface WholeExportDependencies extends WitnessSetDependencies {
 /** Reads a key like `Get`. Resolves with `undefined` if the key has no value. */
 type ReadKey = (recordKey: Uint8Array) => Promise<ExportedRecord | undefined>;
 
+/** Exports a key that has no live value. Returns `undefined` to omit it. */
+export type DeadKeyRow = (recordKey: Uint8Array, state: LinearizableRecord) => ExportedRecord | undefined;
+
 type Cancelable = Pick<Call, 'cancelled'>;
 
 /** The timeout for reading one key. */
@@ -38,13 +42,20 @@ export class WholeExport {
   readonly #deps: WholeExportDependencies;
   readonly #named: NamedRange;
   readonly #get: ReadKey;
+  readonly #deadKeyRow: DeadKeyRow | undefined;
   readonly #attached = new AttachedKeys();
 
-  constructor(dependencies: WholeExportDependencies, named: NamedRange, get: ReadKey) {
+  constructor(
+    dependencies: WholeExportDependencies,
+    named: NamedRange,
+    get: ReadKey,
+    deadKeyRow: DeadKeyRow | undefined,
+  ) {
     this.witnesses = new WitnessSet(dependencies, named);
     this.#deps = dependencies;
     this.#named = named;
     this.#get = get;
+    this.#deadKeyRow = deadKeyRow;
   }
 
   /** Reads a key that is locked or attached, or that the witnesses disagree on. Rejects with OperationError or StatusError. */
@@ -60,7 +71,7 @@ export class WholeExport {
     this.#attached.read(Uint8Array.from(recordKey), record && ownLease);
     if (this.#attached.size > attachedKeysMax)
       this.witnesses.fail(`the bucket has more than ${attachedKeysMax} leases and attached keys`, false);
-    return record;
+    return record ?? this.#deadKeyRow?.(recordKey, state);
   }
 
   /** Call this after the scan. It passes each correction to `send`, and stops early if the call is canceled. Rejects like `read`. */

@@ -221,15 +221,15 @@ test('restores all buckets into a smaller cluster, and one bucket under a new na
   expect(made.json()).toMatchObject({
     cluster: 'local',
     buckets: [
-      // A backup omits the expired key.
-      { name: 'default', records: plainKeys + 4, done: true },
+      // The expired key is included, because its write may still be retried.
+      { name: 'default', records: plainKeys + 5, done: true },
       { name: 'exact', records: 2, done: true },
       { name: 'last', records: 1, done: true },
     ],
   });
   expect((await run(from, ['backup', folder])).err).toContain('choose another directory');
   expect((await run(to, ['restore', folder, '--check'])).out).toContain(
-    'the backup is valid: 307 records from cluster local',
+    'the backup is valid: 308 records from cluster local',
   );
 
   const restored = await run(to, ['restore', folder]);
@@ -243,7 +243,7 @@ test('restores all buckets into a smaller cluster, and one bucket under a new na
   expect(present).toContainEqual(expect.objectContaining({ name: 'last', ttlMs: 3_600_000, replication: 2 }));
 
   const beside = await run(to, ['restore', folder, '--bucket', 'default', '--into', 'default-old']);
-  expect([beside.code, beside.out]).toEqual([0, expect.stringContaining('default-old: 304 records')]);
+  expect([beside.code, beside.out]).toEqual([0, expect.stringContaining('default-old: 305 records')]);
   expect((await run(to, ['get', 'raced', '--bucket', 'default-old'])).code).toBe(5);
 });
 

@@ -83,7 +83,9 @@ export async function deleteLinearizable(
   let error: OperationError | undefined;
   const change = (state: LinearizableRecord): ChangedValue | undefined => {
     error = deleteRejection(state, node);
-    return error === undefined ? { value: undefined, expiresAt: undefined } : undefined;
+    // An import deletes only absent keys, and a tombstone must keep showing that its value has expired.
+    const expiredAt = node.isTransfer === true ? state.expiresAt : undefined;
+    return error === undefined ? { value: undefined, expiresAt: expiredAt } : undefined;
   };
   const operation = run.keyOperation(key, { ...choices, change });
   const result = await (node.lockQueues?.release(operation) ?? node.keyOperations.execute(operation));

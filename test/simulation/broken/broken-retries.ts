@@ -101,6 +101,24 @@ const bugs: readonly Omit<BrokenVersion, 'repeats'>[] = [
     ],
   },
   {
+    name: 'backup-omits-dead-keys',
+    bug: 'A backup omits a key that has just expired or been deleted, so a retry brings it back after a restore.',
+    caughtBy: restores,
+    patches: [{ file: 'src/backup/cluster-facts.ts', was: 'includeRecentDeadKeys: true,', becomes: '' }],
+  },
+  {
+    name: 'dead-key-deletes-value',
+    bug: 'The import of a deleted linearizable key deletes the value that the key has by then.',
+    caughtBy: restores,
+    patches: [
+      {
+        file: 'src/transfer/import-linearizable.ts',
+        was: "condition: { test: { $case: 'absent', value: true } },\n    options,",
+        becomes: 'options,',
+      },
+    ],
+  },
+  {
     name: 'transaction-ignores-restore',
     bug: "A transaction with its caller's own ID trusts its status record, so it is applied again after a restore.",
     caughtBy: restores,

@@ -227,7 +227,9 @@ test('the last node of three can be backed up, with every type of bucket', async
   expect(exportedValues(messages)).toEqual({ held: 'v', attached: 'v' });
   const expiries = messages
     .flatMap(({ records }) => records)
-    .map(({ versions }) => versions[0]?.version?.expireTime);
+    .flatMap(({ versions: [one] }) =>
+      one?.version?.body?.$case === 'deleted' ? [] : [one?.version?.expireTime],
+    );
   expect(expiries).toEqual([expect.anything(), expiries[0]]);
   expect(messages.at(-1)?.proof?.proven).toBe(false);
 });

@@ -8,8 +8,7 @@ import { ScanRequest_Content } from '../../../src/gen/kindred/v1/kv.ts';
 import { BlindWrite, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
 import { add, bank, withId } from '../../support/transaction-parts.ts';
 import { clusterId } from '../world/node-config.ts';
-import { at, collect, increment, keyOf, names, ttl, valuesOf } from './harness/requests.ts';
-import { start as startWithBackups } from './harness/rewound-bucket.ts';
+import { at, collect, keyOf, names, ttl, valuesOf } from './harness/requests.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
 const first = withId(1);
@@ -61,33 +60,6 @@ test('a replaced value stays replaced if its first attempt arrives after the oth
   await cluster.restart('n1', 'n2');
   await cluster.start('n3');
   expect((await cluster.get('n1', 'k', at('all'))).toSorted()).toEqual(['new']);
-});
-
-test('exception: a retry is applied again after a restore if the backup lacks its key', async () => {
-  const original = await startWithBackups('linearizable');
-  await original.update('k', increment(), first);
-  await original.remove('k');
-  await original.put('other', 'v');
-  await original.backUp();
-  const restored = await startWithBackups('linearizable');
-  restored.saved(original.saved());
-  await restored.restore();
-  await restored.update('k', increment(), retry);
-  expect(await restored.get('k')).toEqual(['1']);
-});
-
-test('exception: a retry is applied again after a restore if its linearizable value has expired since the backup', async () => {
-  const original = await startWithBackups('linearizable');
-  await original.put('k', 'v', { ...ttl(30), ...first });
-  await original.backUp();
-  expect(original.saved()).toHaveLength(1);
-  const restored = await startWithBackups('linearizable');
-  await restored.cluster.advance(60_000);
-  restored.saved(original.saved());
-  await restored.restore();
-  expect(await restored.get('k')).toEqual([]);
-  await restored.put('k', 'v', { ...ttl(30), ...retry });
-  expect(await restored.get('k')).toEqual(['v']);
 });
 
 test('exception: a resent put that claims to be a first attempt is applied again by a replica that has missed it', async () => {

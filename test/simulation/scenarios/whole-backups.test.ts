@@ -122,6 +122,20 @@ async function commitThroughFollower(writes: HeldCalls, transaction: Promise<voi
   follower.kill();
 }
 
+test('a key that a transaction deletes during a backup is corrected to a deletion', async () => {
+  const page = holdPageAfter(first);
+  const request = { range: { bucket: bank.name }, wholeTransactions: true, includeRecentDeadKeys: true };
+  const messages = collect(exporter.exports.export(request));
+  await cluster.until(page.hasCaught);
+  await exporter.keyValue.transact({ mutations: [remove(first), put(second, 'new')] });
+  page.release();
+  const corrected = (await messages).flatMap(({ corrections }) => corrections);
+  expect(corrected.findLast(({ key }) => textOf(key?.key) === first)?.versions).toMatchObject([
+    { version: { body: { $case: 'deleted' } } },
+  ]);
+  expect(exportedValues(await messages)).toEqual({ [second]: 'new' });
+});
+
 test('a plain export holds half of a transaction', async () => {
   const backup = await backUpAround(() => writeBoth('new'), { wholeTransactions: false });
   expect(backup).toEqual({ values: { [first]: 'old', [second]: 'new' }, proof: undefined });

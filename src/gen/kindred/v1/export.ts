@@ -75,7 +75,15 @@ export interface ExportRequest {
     | boolean
     | undefined;
   /** This field has no effect. An export always includes `ExportedVersion.touch`. */
-  includeTouches?: boolean | undefined;
+  includeTouches?:
+    | boolean
+    | undefined;
+  /**
+   * Whether to include each deleted or expired key that has changed in the last 10 minutes, even with `omit_expired` or in
+   * a linearizable bucket, where it appears as a deletion. After you import such a key, a retry of one of its writes isn't
+   * applied again. Default: false.
+   */
+  includeRecentDeadKeys?: boolean | undefined;
 }
 
 /**
@@ -276,6 +284,7 @@ function createBaseExportRequest(): ExportRequest {
     omitExpired: undefined,
     allowIncomplete: undefined,
     includeTouches: undefined,
+    includeRecentDeadKeys: undefined,
   };
 }
 
@@ -304,6 +313,9 @@ export const ExportRequest: MessageFns<ExportRequest> = {
     }
     if (message.includeTouches !== undefined) {
       writer.uint32(64).bool(message.includeTouches);
+    }
+    if (message.includeRecentDeadKeys !== undefined) {
+      writer.uint32(72).bool(message.includeRecentDeadKeys);
     }
     return writer;
   },
@@ -385,6 +397,14 @@ export const ExportRequest: MessageFns<ExportRequest> = {
             message.includeTouches = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.includeRecentDeadKeys = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -431,6 +451,11 @@ export const ExportRequest: MessageFns<ExportRequest> = {
         : isSet(object.include_touches)
         ? globalThis.Boolean(object.include_touches)
         : undefined,
+      includeRecentDeadKeys: isSet(object.includeRecentDeadKeys)
+        ? globalThis.Boolean(object.includeRecentDeadKeys)
+        : isSet(object.include_recent_dead_keys)
+        ? globalThis.Boolean(object.include_recent_dead_keys)
+        : undefined,
     };
   },
 
@@ -460,6 +485,9 @@ export const ExportRequest: MessageFns<ExportRequest> = {
     if (message.includeTouches !== undefined) {
       obj.includeTouches = message.includeTouches;
     }
+    if (message.includeRecentDeadKeys !== undefined) {
+      obj.includeRecentDeadKeys = message.includeRecentDeadKeys;
+    }
     return obj;
   },
 
@@ -478,6 +506,7 @@ export const ExportRequest: MessageFns<ExportRequest> = {
     message.omitExpired = object.omitExpired ?? undefined;
     message.allowIncomplete = object.allowIncomplete ?? undefined;
     message.includeTouches = object.includeTouches ?? undefined;
+    message.includeRecentDeadKeys = object.includeRecentDeadKeys ?? undefined;
     return message;
   },
 };

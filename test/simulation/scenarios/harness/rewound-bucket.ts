@@ -4,7 +4,7 @@ import { expect } from 'vitest';
 import type { KeyCalls } from '../../../../src/backup/rewind/key-calls.ts';
 import { type RewindOptions, RewindRun } from '../../../../src/backup/rewind/rewind-run.ts';
 import { Bucket, conflictPolicyFromJSON } from '../../../../src/gen/kindred/v1/bucket.ts';
-import { ExportedRecord } from '../../../../src/gen/kindred/v1/export.ts';
+import { ExportedRecord, type ExportRequest } from '../../../../src/gen/kindred/v1/export.ts';
 import type { Change, GetResponse } from '../../../../src/gen/kindred/v1/kv.ts';
 import { BlindWrite, ItemStatus, KeyRange, Version } from '../../../../src/gen/kindred/v1/types.ts';
 import { itemFailure } from '../../../../src/toolkit/client/failure.ts';
@@ -47,7 +47,8 @@ interface Store {
   remove(name: string, more?: object): Promise<unknown>;
   update(name: string, changes: Change[], more?: object): Promise<unknown>;
   touch(name: string, more: object): Promise<unknown>;
-  backUp(): Promise<void>;
+  /** Makes a plain export by default. */
+  backUp(more?: Partial<ExportRequest>): Promise<void>;
   /** Returns the backup, or takes over that of another cluster. */
   saved(records?: ExportedRecord[]): ExportedRecord[];
   restore(): Promise<void>;
@@ -92,8 +93,9 @@ export async function start(
     update: (name: string, changes: Change[], more?: object) =>
       other.update({ key: keyOf(`b:${name}`), changes, ...options, ...more }),
     touch: (name: string, more: object) => other.touch({ key: keyOf(`b:${name}`), ...options, ...more }),
-    async backUp(): Promise<void> {
-      saved = (await collect(exports.export({ range: { bucket: 'b' } }))).flatMap(({ records }) => records);
+    async backUp(more?: Partial<ExportRequest>): Promise<void> {
+      const messages = await collect(exports.export({ range: { bucket: 'b' }, ...more }));
+      saved = messages.flatMap(({ records }) => records);
     },
     saved: (records?: ExportedRecord[]) => (saved = records ?? saved),
     async restore(): Promise<void> {
