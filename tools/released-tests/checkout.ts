@@ -51,10 +51,10 @@ export async function withCurrentServer(): ReturnType<typeof extractFromRelease>
     for (const [path, text] of Object.entries(replacements)) await writeFile(at(path), text);
     await appendFile(at('src/node/node.ts'), disabledNode);
     // Node.js finds all other packages in the current checkout.
-    await mkdir(at('node_modules/@keyv'), { recursive: true });
-    await symlink(join(root, 'node_modules/.cache/keyv-suite'), at('node_modules/@keyv/test-suite'));
+    await mkdir(at('node_modules/.cache'), { recursive: true });
     await symlink(at('clients/typescript'), at('node_modules/kindred-db-client'));
-    for (const path of ['node_modules/.bin', 'node_modules/node']) await symlink(join(root, path), at(path));
+    for (const path of ['node_modules/.bin', 'node_modules/node', 'node_modules/.cache/keyv-suite'])
+      await symlink(join(root, path), at(path));
     await checkHarnesses(extracted.path);
     return extracted;
   } catch (error) {
