@@ -40,7 +40,7 @@ async function compile(): Promise<void> {
       codeSplitting: {
         groups: [
           { name: 'program', test: /src\/cli\/(program|process-end)\.ts$/, priority: 3 },
-          { name: 'client', test: /src\/cli\/(run-command|commands\/get)\.ts$/, priority: 2 },
+          { name: 'client', test: /src\/cli\/(help|commands\/get)\.ts$/, priority: 2 },
           { name: 'transfer', test: /src\/cli\/commands\/(backup|restore|export)\.ts$/, priority: 1 },
         ],
       },
