@@ -124,6 +124,22 @@ test('an identity that is deleted during a restore stays deleted', async () => {
   expect([policy.includes('"shop"'), policy.includes('5000')]).toEqual([false, true]);
 });
 
+test('a restore that is interrupted while it checks its target changes no permissions', async () => {
+  const target = await newCluster();
+  const restorer = await newIdentity(target, 'restorer', 'admin');
+  const policy = await succeed(target, 'access');
+  const { read } = ClusterClient.prototype;
+  using _ = vi.spyOn(ClusterClient.prototype, 'read').mockImplementationOnce(function (
+    this: ClusterClient,
+    ask,
+  ) {
+    process.emit('SIGINT');
+    return read.call(this, ask);
+  });
+  expect((await run(target, `restore ${withRules} ${restorer}`)).code).not.toBe(0);
+  expect(await succeed(target, `access ${restorer}`)).toBe(policy);
+});
+
 test('the source keeps its newer rules', async () => {
   await succeed(source, `access identity shop --delete ${ops}`);
   await succeed(source, `restore ${withRules} ${ops}`);

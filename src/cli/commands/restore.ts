@@ -261,6 +261,8 @@ async function prepare(
   // With --into, the user has chosen the target bucket deliberately.
   if (flags.into === undefined) for (const one of planned) rejectOtherPolicy(one, words, flags);
   await rejectUnsafeMerge(client, backup, planned, flags, interrupted);
+  // An interrupted check hasn't shown that the target may be changed.
+  if (interrupted.aborted) return { planned, protection: undefined };
   const protection = await protectRestoredData(client, manifest, flags);
   for (const text of restoredNotes(protection?.changes ?? [])) note(text);
   // Advance the revision counter past the revisions that the source cluster used. Do this before creating the buckets, because
