@@ -71,5 +71,6 @@ function bucketMessage(bucket: Bucket): WireBucket {
     maxValueBytes: bucket.valueBytesMax,
     copies: { ...bucket.copies },
     leaderRegion: bucket.conflictPolicy === 'linearizable' ? (leaderRegionOf(bucket) ?? '') : '',
+    historyAge: undefined,
   };
 }

@@ -145,6 +145,15 @@ export interface Bucket {
    * linearizable or the cluster has no regions.
    */
   leaderRegion: string;
+  /**
+   * The number of writes that the history of each key keeps. Default: unset, which means that the bucket keeps no
+   * history.
+   */
+  history?:
+    | number
+    | undefined;
+  /** How long the history keeps a write after it has been replaced. It is set only with `history`. Default: 7 days. */
+  historyAge: Duration | undefined;
 }
 
 export interface Bucket_CopiesEntry {
@@ -200,6 +209,8 @@ function createBaseBucket(): Bucket {
     maxValueBytes: 0,
     copies: {},
     leaderRegion: "",
+    history: undefined,
+    historyAge: undefined,
   };
 }
 
@@ -246,6 +257,12 @@ export const Bucket: MessageFns<Bucket> = {
     });
     if (message.leaderRegion !== "") {
       writer.uint32(170).string(message.leaderRegion);
+    }
+    if (message.history !== undefined) {
+      writer.uint32(176).uint32(message.history);
+    }
+    if (message.historyAge !== undefined) {
+      Duration.encode(message.historyAge, writer.uint32(186).fork()).join();
     }
     return writer;
   },
@@ -378,6 +395,22 @@ export const Bucket: MessageFns<Bucket> = {
             message.leaderRegion = reader.string();
             continue;
           }
+          case 22: {
+            if (tag !== 176) {
+              break;
+            }
+
+            message.history = reader.uint32();
+            continue;
+          }
+          case 23: {
+            if (tag !== 186) {
+              break;
+            }
+
+            message.historyAge = Duration.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -463,6 +496,12 @@ export const Bucket: MessageFns<Bucket> = {
         : isSet(object.leader_region)
         ? globalThis.String(object.leader_region)
         : "",
+      history: isSet(object.history) ? globalThis.Number(object.history) : undefined,
+      historyAge: isSet(object.historyAge)
+        ? Duration.fromJSON(object.historyAge)
+        : isSet(object.history_age)
+        ? Duration.fromJSON(object.history_age)
+        : undefined,
     };
   },
 
@@ -516,6 +555,12 @@ export const Bucket: MessageFns<Bucket> = {
     if (message.leaderRegion !== "") {
       obj.leaderRegion = message.leaderRegion;
     }
+    if (message.history !== undefined) {
+      obj.history = Math.round(message.history);
+    }
+    if (message.historyAge !== undefined) {
+      obj.historyAge = Duration.toJSON(message.historyAge);
+    }
     return obj;
   },
 
@@ -548,6 +593,10 @@ export const Bucket: MessageFns<Bucket> = {
       {},
     );
     message.leaderRegion = object.leaderRegion ?? "";
+    message.history = object.history ?? undefined;
+    message.historyAge = (object.historyAge !== undefined && object.historyAge !== null)
+      ? Duration.fromPartial(object.historyAge)
+      : undefined;
     return message;
   },
 };

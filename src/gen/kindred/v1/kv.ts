@@ -243,7 +243,14 @@ export interface PutRequest {
    * fields, it lets a read-modify-write restart the default TTL without ever removing an expiration time.
    * Default: false.
    */
-  prefersDefaultTtl?: boolean | undefined;
+  prefersDefaultTtl?:
+    | boolean
+    | undefined;
+  /**
+   * Whether to return the state that the write replaces, in `PutResponse.previous`. This option requires permission to
+   * read the key. Default: false.
+   */
+  returnPrevious?: boolean | undefined;
 }
 
 /** A request to wait in the queue of a lock. */
@@ -340,7 +347,15 @@ export interface PutResponse {
    * The key's revision after this write, or its current revision if nothing was written. It is set only in linearizable
    * buckets. Locks use the revision as their fencing token.
    */
-  revision?: number | undefined;
+  revision?:
+    | number
+    | undefined;
+  /**
+   * The state of the key just before this write, as `Get` returns it, but without a report. It is set if the write was
+   * applied and `PutRequest.return_previous` is true. Outside of linearizable buckets, concurrent writes can return the
+   * same state.
+   */
+  previous?: GetResponse | undefined;
 }
 
 /** A request to delete one key. */
@@ -385,7 +400,18 @@ export interface DeleteRequest {
    * context. In other buckets, a deletion with a context always preserves later writes. With this option, a counter
    * that has changed is kept without a `CONFLICT`. Default: false.
    */
-  keepsLater?: boolean | undefined;
+  keepsLater?:
+    | boolean
+    | undefined;
+  /**
+   * Whether to return the state that the deletion replaces. See `PutRequest.return_previous`. In a linearizable bucket,
+   * exactly one of several concurrent deletions gets the value.
+   */
+  returnPrevious?:
+    | boolean
+    | undefined;
+  /** Whether to also erase the key's history, for example because a secret was stored by mistake. Default: false. */
+  purge?: boolean | undefined;
 }
 
 /** The result of a deletion. */
@@ -418,7 +444,18 @@ export interface DeleteResponse {
    */
   versionsHeld: number;
   /** The revision of the key. See `PutResponse.revision`. */
-  revision?: number | undefined;
+  revision?:
+    | number
+    | undefined;
+  /** The state of the key just before this deletion. See `PutResponse.previous`. */
+  previous?:
+    | GetResponse
+    | undefined;
+  /**
+   * Whether the key had a value just before this deletion. It is always set if `DeleteRequest.return_previous` is true.
+   * Otherwise, it is unset if the deletion didn't read the key at its consistency level.
+   */
+  existed?: boolean | undefined;
 }
 
 /** A request to change the expiration time of one key. */
@@ -452,7 +489,14 @@ export interface TouchRequest {
    */
   context: Uint8Array;
   /** The write options. Default: the bucket's settings. */
-  options: WriteOptions | undefined;
+  options:
+    | WriteOptions
+    | undefined;
+  /**
+   * Whether to return the value, in `TouchResponse.current`. This option requires permission to read the key.
+   * Default: false.
+   */
+  returnValue?: boolean | undefined;
 }
 
 /** The result of a touch. */
@@ -465,7 +509,14 @@ export interface TouchResponse {
   /** A context that covers the current state of the key, at most 64 KiB. */
   context: Uint8Array;
   /** The replication status of the write at the time of the response. It is unset if the touch was not applied. */
-  report: WriteReport | undefined;
+  report:
+    | WriteReport
+    | undefined;
+  /**
+   * The state of the key after the touch, as `Get` returns it, but without a report. It is set if
+   * `TouchRequest.return_value` is true.
+   */
+  current?: GetResponse | undefined;
 }
 
 /** A request to update one CRDT. */
@@ -794,6 +845,21 @@ export interface TransactResponse {
   revisions: number[];
   /** Whether this is the outcome of an earlier call with the same request ID. */
   replayed: boolean;
+  /**
+   * The new counts of the `count` counters that the mutations changed, in the order of the mutations. The list is empty
+   * if the transaction was not applied. It leaves out the keys that the caller may not read.
+   */
+  counts: NewCount[];
+}
+
+/** The count of one counter after a transaction. */
+export interface NewCount {
+  /** The zero-based position of the update in `TransactRequest.mutations`. */
+  mutation: number;
+  /** The path of the counter, as in `Change.path`. */
+  path: string[];
+  /** The count. */
+  value: string;
 }
 
 /** A request to read several keys at a single instant. */
@@ -1007,12 +1073,9 @@ export interface ScanRequest {
    * starts the scan from the beginning.
    */
   resumeToken: Uint8Array;
-  /** The maximum number of rows to return. Default: 0, which means no limit. */
+  /** The maximum number of rows to return, which are the first ones in the scan's order. Default: 0, which means no limit. */
   limit: number;
-  /**
-   * Whether to scan in descending order. This requires a key group in `range.group`, because other keys are not
-   * ordered. Default: false.
-   */
+  /** Whether to scan in descending order. Default: false. */
   reverse: boolean;
   /**
    * Whether to return only the keys that have siblings. The scan still reads every key in the range, so it can send
@@ -1023,7 +1086,16 @@ export interface ScanRequest {
     | boolean
     | undefined;
   /** Whether to set `ScanRow.resume_token`, so that you can stop after any row. Default: false. */
-  rowTokens?: boolean | undefined;
+  rowTokens?:
+    | boolean
+    | undefined;
+  /**
+   * Lists one level of a tree. All keys that are the same up to the first delimiter after `range.prefix` form one
+   * folder, which is returned as a single row. A folder is listed only if it has a key with a value that the caller may
+   * read. In a scan of a whole bucket, each key group is a folder too. The delimiter is at most 16 bytes long, and can't
+   * be combined with `CONTENT_GROUPS` or `conflicts_only`. Default: empty, which lists every key.
+   */
+  delimiter?: Uint8Array | undefined;
 }
 
 /** What a scan returns for each key. */
@@ -1122,7 +1194,7 @@ export interface ScanResponse {
   done: boolean;
 }
 
-/** One key that has a value. Scans skip deleted and expired keys. */
+/** One key that has a value, or one folder. Scans skip deleted and expired keys. */
 export interface ScanRow {
   /** The key. */
   key:
@@ -1133,7 +1205,14 @@ export interface ScanRow {
     | GetResponse
     | undefined;
   /** A token for resuming the scan after this row. It is set only with `ScanRequest.row_tokens`. */
-  resumeToken?: Uint8Array | undefined;
+  resumeToken?:
+    | Uint8Array
+    | undefined;
+  /**
+   * Whether the row is a folder, which has no `result`. The key is then the folder's prefix, and ends with
+   * `ScanRequest.delimiter`. If the folder is a whole key group, `Key.group_key` is empty.
+   */
+  folder?: boolean | undefined;
 }
 
 /** The progress of a scan. */
@@ -1384,6 +1463,7 @@ function createBasePutRequest(): PutRequest {
     waiterId: undefined,
     inheritsExpiry: undefined,
     prefersDefaultTtl: undefined,
+    returnPrevious: undefined,
   };
 }
 
@@ -1437,6 +1517,9 @@ export const PutRequest: MessageFns<PutRequest> = {
     }
     if (message.prefersDefaultTtl !== undefined) {
       writer.uint32(120).bool(message.prefersDefaultTtl);
+    }
+    if (message.returnPrevious !== undefined) {
+      writer.uint32(128).bool(message.returnPrevious);
     }
     return writer;
   },
@@ -1574,6 +1657,14 @@ export const PutRequest: MessageFns<PutRequest> = {
             message.prefersDefaultTtl = reader.bool();
             continue;
           }
+          case 16: {
+            if (tag !== 128) {
+              break;
+            }
+
+            message.returnPrevious = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1635,6 +1726,11 @@ export const PutRequest: MessageFns<PutRequest> = {
         : isSet(object.prefers_default_ttl)
         ? globalThis.Boolean(object.prefers_default_ttl)
         : undefined,
+      returnPrevious: isSet(object.returnPrevious)
+        ? globalThis.Boolean(object.returnPrevious)
+        : isSet(object.return_previous)
+        ? globalThis.Boolean(object.return_previous)
+        : undefined,
     };
   },
 
@@ -1680,6 +1776,9 @@ export const PutRequest: MessageFns<PutRequest> = {
     }
     if (message.prefersDefaultTtl !== undefined) {
       obj.prefersDefaultTtl = message.prefersDefaultTtl;
+    }
+    if (message.returnPrevious !== undefined) {
+      obj.returnPrevious = message.returnPrevious;
     }
     return obj;
   },
@@ -1742,6 +1841,7 @@ export const PutRequest: MessageFns<PutRequest> = {
     message.waiterId = object.waiterId ?? undefined;
     message.inheritsExpiry = object.inheritsExpiry ?? undefined;
     message.prefersDefaultTtl = object.prefersDefaultTtl ?? undefined;
+    message.returnPrevious = object.returnPrevious ?? undefined;
     return message;
   },
 };
@@ -2070,6 +2170,7 @@ function createBasePutResponse(): PutResponse {
     report: undefined,
     versionsHeld: 0,
     revision: undefined,
+    previous: undefined,
   };
 }
 
@@ -2095,6 +2196,9 @@ export const PutResponse: MessageFns<PutResponse> = {
     }
     if (message.revision !== undefined) {
       write_uint64(writer.uint32(56), message.revision);
+    }
+    if (message.previous !== undefined) {
+      GetResponse.encode(message.previous, writer.uint32(66).fork()).join();
     }
     return writer;
   },
@@ -2168,6 +2272,14 @@ export const PutResponse: MessageFns<PutResponse> = {
             message.revision = longToNumber(reader.uint64());
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.previous = GetResponse.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2193,6 +2305,7 @@ export const PutResponse: MessageFns<PutResponse> = {
         ? globalThis.Number(object.versions_held)
         : 0,
       revision: isSet(object.revision) ? globalThis.Number(object.revision) : undefined,
+      previous: isSet(object.previous) ? GetResponse.fromJSON(object.previous) : undefined,
     };
   },
 
@@ -2219,6 +2332,9 @@ export const PutResponse: MessageFns<PutResponse> = {
     if (message.revision !== undefined) {
       obj.revision = Math.round(message.revision);
     }
+    if (message.previous !== undefined) {
+      obj.previous = GetResponse.toJSON(message.previous);
+    }
     return obj;
   },
 
@@ -2238,6 +2354,9 @@ export const PutResponse: MessageFns<PutResponse> = {
       : undefined;
     message.versionsHeld = object.versionsHeld ?? 0;
     message.revision = object.revision ?? undefined;
+    message.previous = (object.previous !== undefined && object.previous !== null)
+      ? GetResponse.fromPartial(object.previous)
+      : undefined;
     return message;
   },
 };
@@ -2250,6 +2369,8 @@ function createBaseDeleteRequest(): DeleteRequest {
     options: undefined,
     returnCurrent: undefined,
     keepsLater: undefined,
+    returnPrevious: undefined,
+    purge: undefined,
   };
 }
 
@@ -2277,6 +2398,12 @@ export const DeleteRequest: MessageFns<DeleteRequest> = {
     }
     if (message.keepsLater !== undefined) {
       writer.uint32(56).bool(message.keepsLater);
+    }
+    if (message.returnPrevious !== undefined) {
+      writer.uint32(64).bool(message.returnPrevious);
+    }
+    if (message.purge !== undefined) {
+      writer.uint32(72).bool(message.purge);
     }
     return writer;
   },
@@ -2350,6 +2477,22 @@ export const DeleteRequest: MessageFns<DeleteRequest> = {
             message.keepsLater = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.returnPrevious = reader.bool();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.purge = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2382,6 +2525,12 @@ export const DeleteRequest: MessageFns<DeleteRequest> = {
         : isSet(object.keeps_later)
         ? globalThis.Boolean(object.keeps_later)
         : undefined,
+      returnPrevious: isSet(object.returnPrevious)
+        ? globalThis.Boolean(object.returnPrevious)
+        : isSet(object.return_previous)
+        ? globalThis.Boolean(object.return_previous)
+        : undefined,
+      purge: isSet(object.purge) ? globalThis.Boolean(object.purge) : undefined,
     };
   },
 
@@ -2406,6 +2555,12 @@ export const DeleteRequest: MessageFns<DeleteRequest> = {
     }
     if (message.keepsLater !== undefined) {
       obj.keepsLater = message.keepsLater;
+    }
+    if (message.returnPrevious !== undefined) {
+      obj.returnPrevious = message.returnPrevious;
+    }
+    if (message.purge !== undefined) {
+      obj.purge = message.purge;
     }
     return obj;
   },
@@ -2438,6 +2593,8 @@ export const DeleteRequest: MessageFns<DeleteRequest> = {
       : undefined;
     message.returnCurrent = object.returnCurrent ?? undefined;
     message.keepsLater = object.keepsLater ?? undefined;
+    message.returnPrevious = object.returnPrevious ?? undefined;
+    message.purge = object.purge ?? undefined;
     return message;
   },
 };
@@ -2451,6 +2608,8 @@ function createBaseDeleteResponse(): DeleteResponse {
     dot: undefined,
     versionsHeld: 0,
     revision: undefined,
+    previous: undefined,
+    existed: undefined,
   };
 }
 
@@ -2476,6 +2635,12 @@ export const DeleteResponse: MessageFns<DeleteResponse> = {
     }
     if (message.revision !== undefined) {
       write_uint64(writer.uint32(56), message.revision);
+    }
+    if (message.previous !== undefined) {
+      GetResponse.encode(message.previous, writer.uint32(66).fork()).join();
+    }
+    if (message.existed !== undefined) {
+      writer.uint32(72).bool(message.existed);
     }
     return writer;
   },
@@ -2549,6 +2714,22 @@ export const DeleteResponse: MessageFns<DeleteResponse> = {
             message.revision = longToNumber(reader.uint64());
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.previous = GetResponse.decode(reader, reader.uint32());
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.existed = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2574,6 +2755,8 @@ export const DeleteResponse: MessageFns<DeleteResponse> = {
         ? globalThis.Number(object.versions_held)
         : 0,
       revision: isSet(object.revision) ? globalThis.Number(object.revision) : undefined,
+      previous: isSet(object.previous) ? GetResponse.fromJSON(object.previous) : undefined,
+      existed: isSet(object.existed) ? globalThis.Boolean(object.existed) : undefined,
     };
   },
 
@@ -2600,6 +2783,12 @@ export const DeleteResponse: MessageFns<DeleteResponse> = {
     if (message.revision !== undefined) {
       obj.revision = Math.round(message.revision);
     }
+    if (message.previous !== undefined) {
+      obj.previous = GetResponse.toJSON(message.previous);
+    }
+    if (message.existed !== undefined) {
+      obj.existed = message.existed;
+    }
     return obj;
   },
 
@@ -2619,12 +2808,16 @@ export const DeleteResponse: MessageFns<DeleteResponse> = {
     message.dot = (object.dot !== undefined && object.dot !== null) ? Dot.fromPartial(object.dot) : undefined;
     message.versionsHeld = object.versionsHeld ?? 0;
     message.revision = object.revision ?? undefined;
+    message.previous = (object.previous !== undefined && object.previous !== null)
+      ? GetResponse.fromPartial(object.previous)
+      : undefined;
+    message.existed = object.existed ?? undefined;
     return message;
   },
 };
 
 function createBaseTouchRequest(): TouchRequest {
-  return { key: undefined, expiry: undefined, context: noBytes, options: undefined };
+  return { key: undefined, expiry: undefined, context: noBytes, options: undefined, returnValue: undefined };
 }
 
 export const TouchRequest: MessageFns<TouchRequest> = {
@@ -2648,6 +2841,9 @@ export const TouchRequest: MessageFns<TouchRequest> = {
     }
     if (message.options !== undefined) {
       WriteOptions.encode(message.options, writer.uint32(50).fork()).join();
+    }
+    if (message.returnValue !== undefined) {
+      writer.uint32(56).bool(message.returnValue);
     }
     return writer;
   },
@@ -2713,6 +2909,14 @@ export const TouchRequest: MessageFns<TouchRequest> = {
             message.options = WriteOptions.decode(reader, reader.uint32());
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.returnValue = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2739,6 +2943,11 @@ export const TouchRequest: MessageFns<TouchRequest> = {
         : undefined,
       context: isSet(object.context) ? bytesFromBase64(object.context) : noBytes,
       options: isSet(object.options) ? WriteOptions.fromJSON(object.options) : undefined,
+      returnValue: isSet(object.returnValue)
+        ? globalThis.Boolean(object.returnValue)
+        : isSet(object.return_value)
+        ? globalThis.Boolean(object.return_value)
+        : undefined,
     };
   },
 
@@ -2759,6 +2968,9 @@ export const TouchRequest: MessageFns<TouchRequest> = {
     }
     if (message.options !== undefined) {
       obj.options = WriteOptions.toJSON(message.options);
+    }
+    if (message.returnValue !== undefined) {
+      obj.returnValue = message.returnValue;
     }
     return obj;
   },
@@ -2793,12 +3005,13 @@ export const TouchRequest: MessageFns<TouchRequest> = {
     message.options = (object.options !== undefined && object.options !== null)
       ? WriteOptions.fromPartial(object.options)
       : undefined;
+    message.returnValue = object.returnValue ?? undefined;
     return message;
   },
 };
 
 function createBaseTouchResponse(): TouchResponse {
-  return { applied: false, context: noBytes, report: undefined };
+  return { applied: false, context: noBytes, report: undefined, current: undefined };
 }
 
 export const TouchResponse: MessageFns<TouchResponse> = {
@@ -2811,6 +3024,9 @@ export const TouchResponse: MessageFns<TouchResponse> = {
     }
     if (message.report !== undefined) {
       WriteReport.encode(message.report, writer.uint32(26).fork()).join();
+    }
+    if (message.current !== undefined) {
+      GetResponse.encode(message.current, writer.uint32(34).fork()).join();
     }
     return writer;
   },
@@ -2852,6 +3068,14 @@ export const TouchResponse: MessageFns<TouchResponse> = {
             message.report = WriteReport.decode(reader, reader.uint32());
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.current = GetResponse.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2869,6 +3093,7 @@ export const TouchResponse: MessageFns<TouchResponse> = {
       applied: isSet(object.applied) ? globalThis.Boolean(object.applied) : false,
       context: isSet(object.context) ? bytesFromBase64(object.context) : noBytes,
       report: isSet(object.report) ? WriteReport.fromJSON(object.report) : undefined,
+      current: isSet(object.current) ? GetResponse.fromJSON(object.current) : undefined,
     };
   },
 
@@ -2883,6 +3108,9 @@ export const TouchResponse: MessageFns<TouchResponse> = {
     if (message.report !== undefined) {
       obj.report = WriteReport.toJSON(message.report);
     }
+    if (message.current !== undefined) {
+      obj.current = GetResponse.toJSON(message.current);
+    }
     return obj;
   },
 
@@ -2895,6 +3123,9 @@ export const TouchResponse: MessageFns<TouchResponse> = {
     message.context = object.context ?? noBytes;
     message.report = (object.report !== undefined && object.report !== null)
       ? WriteReport.fromPartial(object.report)
+      : undefined;
+    message.current = (object.current !== undefined && object.current !== null)
+      ? GetResponse.fromPartial(object.current)
       : undefined;
     return message;
   },
@@ -4654,7 +4885,7 @@ export const Lease: MessageFns<Lease> = {
 };
 
 function createBaseTransactResponse(): TransactResponse {
-  return { applied: false, failedCheck: undefined, revisions: [], replayed: false };
+  return { applied: false, failedCheck: undefined, revisions: [], replayed: false, counts: [] };
 }
 
 export const TransactResponse: MessageFns<TransactResponse> = {
@@ -4674,6 +4905,9 @@ export const TransactResponse: MessageFns<TransactResponse> = {
     }
     if (message.replayed !== false) {
       writer.uint32(32).bool(message.replayed);
+    }
+    for (const v of message.counts) {
+      NewCount.encode(v!, writer.uint32(42).fork()).join();
     }
     return writer;
   },
@@ -4733,6 +4967,14 @@ export const TransactResponse: MessageFns<TransactResponse> = {
             message.replayed = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.counts.push(NewCount.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4757,6 +4999,7 @@ export const TransactResponse: MessageFns<TransactResponse> = {
         ? object.revisions.map((e: any) => globalThis.Number(e))
         : [],
       replayed: isSet(object.replayed) ? globalThis.Boolean(object.replayed) : false,
+      counts: globalThis.Array.isArray(object?.counts) ? object.counts.map((e: any) => NewCount.fromJSON(e)) : [],
     };
   },
 
@@ -4774,6 +5017,9 @@ export const TransactResponse: MessageFns<TransactResponse> = {
     if (message.replayed !== false) {
       obj.replayed = message.replayed;
     }
+    if (message.counts?.length) {
+      obj.counts = message.counts.map((e) => NewCount.toJSON(e));
+    }
     return obj;
   },
 
@@ -4786,6 +5032,108 @@ export const TransactResponse: MessageFns<TransactResponse> = {
     message.failedCheck = object.failedCheck ?? undefined;
     message.revisions = object.revisions?.map((e) => e) || [];
     message.replayed = object.replayed ?? false;
+    message.counts = object.counts?.map((e) => NewCount.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseNewCount(): NewCount {
+  return { mutation: 0, path: [], value: "0" };
+}
+
+export const NewCount: MessageFns<NewCount> = {
+  encode(message: NewCount, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.mutation !== 0) {
+      writer.uint32(8).uint32(message.mutation);
+    }
+    for (const v of message.path) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.value !== "0") {
+      writer.uint32(24).sint64(message.value);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): NewCount {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseNewCount();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.mutation = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.path.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.value = reader.sint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): NewCount {
+    return {
+      mutation: isSet(object.mutation) ? globalThis.Number(object.mutation) : 0,
+      path: globalThis.Array.isArray(object?.path) ? object.path.map((e: any) => globalThis.String(e)) : [],
+      value: isSet(object.value) ? globalThis.String(object.value) : "0",
+    };
+  },
+
+  toJSON(message: NewCount): unknown {
+    const obj: any = {};
+    if (message.mutation !== 0) {
+      obj.mutation = Math.round(message.mutation);
+    }
+    if (message.path?.length) {
+      obj.path = message.path;
+    }
+    if (message.value !== "0") {
+      obj.value = globalThis.String(message.value);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<NewCount>): NewCount {
+    return NewCount.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<NewCount>): NewCount {
+    const message = createBaseNewCount();
+    message.mutation = object.mutation ?? 0;
+    message.path = object.path?.map((e) => e) || [];
+    message.value = object.value ?? "0";
     return message;
   },
 };
@@ -5756,6 +6104,7 @@ function createBaseScanRequest(): ScanRequest {
     reverse: false,
     conflictsOnly: undefined,
     rowTokens: undefined,
+    delimiter: undefined,
   };
 }
 
@@ -5784,6 +6133,9 @@ export const ScanRequest: MessageFns<ScanRequest> = {
     }
     if (message.rowTokens !== undefined) {
       writer.uint32(72).bool(message.rowTokens);
+    }
+    if (message.delimiter !== undefined) {
+      writer.uint32(82).bytes(message.delimiter);
     }
     return writer;
   },
@@ -5865,6 +6217,14 @@ export const ScanRequest: MessageFns<ScanRequest> = {
             message.rowTokens = reader.bool();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.delimiter = reader.bytes();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5899,6 +6259,7 @@ export const ScanRequest: MessageFns<ScanRequest> = {
         : isSet(object.row_tokens)
         ? globalThis.Boolean(object.row_tokens)
         : undefined,
+      delimiter: isSet(object.delimiter) ? bytesFromBase64(object.delimiter) : undefined,
     };
   },
 
@@ -5928,6 +6289,9 @@ export const ScanRequest: MessageFns<ScanRequest> = {
     if (message.rowTokens !== undefined) {
       obj.rowTokens = message.rowTokens;
     }
+    if (message.delimiter !== undefined) {
+      obj.delimiter = base64FromBytes(message.delimiter);
+    }
     return obj;
   },
 
@@ -5948,6 +6312,7 @@ export const ScanRequest: MessageFns<ScanRequest> = {
     message.reverse = object.reverse ?? false;
     message.conflictsOnly = object.conflictsOnly ?? undefined;
     message.rowTokens = object.rowTokens ?? undefined;
+    message.delimiter = object.delimiter ?? undefined;
     return message;
   },
 };
@@ -6076,7 +6441,7 @@ export const ScanResponse: MessageFns<ScanResponse> = {
 };
 
 function createBaseScanRow(): ScanRow {
-  return { key: undefined, result: undefined, resumeToken: undefined };
+  return { key: undefined, result: undefined, resumeToken: undefined, folder: undefined };
 }
 
 export const ScanRow: MessageFns<ScanRow> = {
@@ -6089,6 +6454,9 @@ export const ScanRow: MessageFns<ScanRow> = {
     }
     if (message.resumeToken !== undefined) {
       writer.uint32(26).bytes(message.resumeToken);
+    }
+    if (message.folder !== undefined) {
+      writer.uint32(32).bool(message.folder);
     }
     return writer;
   },
@@ -6130,6 +6498,14 @@ export const ScanRow: MessageFns<ScanRow> = {
             message.resumeToken = reader.bytes();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.folder = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6151,6 +6527,7 @@ export const ScanRow: MessageFns<ScanRow> = {
         : isSet(object.resume_token)
         ? bytesFromBase64(object.resume_token)
         : undefined,
+      folder: isSet(object.folder) ? globalThis.Boolean(object.folder) : undefined,
     };
   },
 
@@ -6165,6 +6542,9 @@ export const ScanRow: MessageFns<ScanRow> = {
     if (message.resumeToken !== undefined) {
       obj.resumeToken = base64FromBytes(message.resumeToken);
     }
+    if (message.folder !== undefined) {
+      obj.folder = message.folder;
+    }
     return obj;
   },
 
@@ -6178,6 +6558,7 @@ export const ScanRow: MessageFns<ScanRow> = {
       ? GetResponse.fromPartial(object.result)
       : undefined;
     message.resumeToken = object.resumeToken ?? undefined;
+    message.folder = object.folder ?? undefined;
     return message;
   },
 };
@@ -6388,9 +6769,9 @@ export const KeyValueServiceDefinition = {
       options: {},
     },
     /**
-     * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
-     * key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
-     * a key that is written during the scan may or may not be included.
+     * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys are
+     * returned in byte order. A scan of a whole bucket returns the ungrouped keys first, and then one key group after
+     * another. A scan is not a snapshot: a key that is written during the scan may or may not be included.
      */
     scan: {
       name: "Scan",
@@ -6494,9 +6875,9 @@ export interface KeyValueServiceImplementation<CallContextExt = {}> {
     context: CallContext & CallContextExt,
   ): ServerStreamingMethodResult<DeepPartial<PipelineResponse>>;
   /**
-   * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
-   * key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
-   * a key that is written during the scan may or may not be included.
+   * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys are
+   * returned in byte order. A scan of a whole bucket returns the ungrouped keys first, and then one key group after
+   * another. A scan is not a snapshot: a key that is written during the scan may or may not be included.
    */
   scan(
     request: ScanRequest,
@@ -6576,9 +6957,9 @@ export interface KeyValueServiceClient<CallOptionsExt = {}> {
     options?: CallOptions & CallOptionsExt,
   ): AsyncIterable<PipelineResponse>;
   /**
-   * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
-   * key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
-   * a key that is written during the scan may or may not be included.
+   * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys are
+   * returned in byte order. A scan of a whole bucket returns the ungrouped keys first, and then one key group after
+   * another. A scan is not a snapshot: a key that is written during the scan may or may not be included.
    */
   scan(request: DeepPartial<ScanRequest>, options?: CallOptions & CallOptionsExt): AsyncIterable<ScanResponse>;
   /** Checks whether the write with a given request ID was applied. Use it when the response to a write was lost. */
