@@ -31,10 +31,15 @@ export const RevertOutcome = {
   REVERT_OUTCOME_DELETED: 2,
   /** REVERT_OUTCOME_UNCHANGED - The key already has the earlier state. */
   REVERT_OUTCOME_UNCHANGED: 3,
-  /** REVERT_OUTCOME_CHANGED_SINCE - The revert skipped the key, because it was written at or after `RevertRangeRequest.written_before`. */
+  /**
+   * REVERT_OUTCOME_CHANGED_SINCE - The revert skipped the key, because it has a later write that the request doesn't undo, such as one at or after
+   * `RevertRangeRequest.written_before`.
+   */
   REVERT_OUTCOME_CHANGED_SINCE: 4,
   /** REVERT_OUTCOME_OUT_OF_REACH - The revert skipped the key, because its history doesn't have its state at that time. */
   REVERT_OUTCOME_OUT_OF_REACH: 5,
+  /** REVERT_OUTCOME_FAILED - The write was rejected for a reason that concerns only this key, such as a missing permission. */
+  REVERT_OUTCOME_FAILED: 6,
   UNRECOGNIZED: -1,
 } as const;
 
@@ -47,6 +52,7 @@ export namespace RevertOutcome {
   export type REVERT_OUTCOME_UNCHANGED = typeof RevertOutcome.REVERT_OUTCOME_UNCHANGED;
   export type REVERT_OUTCOME_CHANGED_SINCE = typeof RevertOutcome.REVERT_OUTCOME_CHANGED_SINCE;
   export type REVERT_OUTCOME_OUT_OF_REACH = typeof RevertOutcome.REVERT_OUTCOME_OUT_OF_REACH;
+  export type REVERT_OUTCOME_FAILED = typeof RevertOutcome.REVERT_OUTCOME_FAILED;
   export type UNRECOGNIZED = typeof RevertOutcome.UNRECOGNIZED;
 }
 
@@ -70,6 +76,9 @@ export function revertOutcomeFromJSON(object: any): RevertOutcome {
     case 5:
     case "REVERT_OUTCOME_OUT_OF_REACH":
       return RevertOutcome.REVERT_OUTCOME_OUT_OF_REACH;
+    case 6:
+    case "REVERT_OUTCOME_FAILED":
+      return RevertOutcome.REVERT_OUTCOME_FAILED;
     case -1:
     case "UNRECOGNIZED":
     default:
@@ -91,6 +100,8 @@ export function revertOutcomeToJSON(object: RevertOutcome): string {
       return "REVERT_OUTCOME_CHANGED_SINCE";
     case RevertOutcome.REVERT_OUTCOME_OUT_OF_REACH:
       return "REVERT_OUTCOME_OUT_OF_REACH";
+    case RevertOutcome.REVERT_OUTCOME_FAILED:
+      return "REVERT_OUTCOME_FAILED";
     case RevertOutcome.UNRECOGNIZED:
     default:
       return "UNRECOGNIZED";
@@ -283,7 +294,14 @@ export interface RevertResponse {
   /** A context that covers the state of the key after the revert. */
   context: Uint8Array;
   /** The revision of the key after the revert. It is set only in linearizable buckets. */
-  revision?: number | undefined;
+  revision?:
+    | number
+    | undefined;
+  /**
+   * Whether an earlier call with the same request ID has applied the revert. If the history no longer has that write,
+   * the outcome is `REVERT_OUTCOME_UNCHANGED`.
+   */
+  replayed: boolean;
 }
 
 /** A request to revert a range of keys. */
@@ -309,6 +327,20 @@ export interface RevertRangeRequest {
    * first call. Default: empty, which starts from the beginning.
    */
   resumeToken: Uint8Array;
+  /**
+   * Whether to undo only deletions. A key that was deleted since `to` gets the value that it had just before, and no key
+   * that has a value is changed. Default: false.
+   */
+  deletionsOnly: boolean;
+  /**
+   * Undoes only the writes that this identity has made since `to`. A key that another identity has written after them
+   * is skipped. Default: unset, which undoes every write.
+   */
+  author?:
+    | string
+    | undefined;
+  /** Whether to use only the replicas in the node's region. See `StartDeleteRequest.local`. Default: false. */
+  local: boolean;
 }
 
 /** The progress of reverting a range. The first message has no keys, and is sent before anything is written. */
@@ -335,6 +367,8 @@ export interface RevertedKey {
     | undefined;
   /** What the revert did. */
   outcome: RevertOutcome;
+  /** Why the key is out of reach or has failed. It is empty for the other outcomes. */
+  reason: string;
 }
 
 function createBaseHistoryPoint(): HistoryPoint {
@@ -1031,7 +1065,7 @@ export const RevertRequest: MessageFns<RevertRequest> = {
 };
 
 function createBaseRevertResponse(): RevertResponse {
-  return { outcome: 0, restored: [], context: noBytes, revision: undefined };
+  return { outcome: 0, restored: [], context: noBytes, revision: undefined, replayed: false };
 }
 
 export const RevertResponse: MessageFns<RevertResponse> = {
@@ -1047,6 +1081,9 @@ export const RevertResponse: MessageFns<RevertResponse> = {
     }
     if (message.revision !== undefined) {
       write_uint64(writer.uint32(32), message.revision);
+    }
+    if (message.replayed !== false) {
+      writer.uint32(40).bool(message.replayed);
     }
     return writer;
   },
@@ -1096,6 +1133,14 @@ export const RevertResponse: MessageFns<RevertResponse> = {
             message.revision = longToNumber(reader.uint64());
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.replayed = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1116,6 +1161,7 @@ export const RevertResponse: MessageFns<RevertResponse> = {
         : [],
       context: isSet(object.context) ? bytesFromBase64(object.context) : noBytes,
       revision: isSet(object.revision) ? globalThis.Number(object.revision) : undefined,
+      replayed: isSet(object.replayed) ? globalThis.Boolean(object.replayed) : false,
     };
   },
 
@@ -1133,6 +1179,9 @@ export const RevertResponse: MessageFns<RevertResponse> = {
     if (message.revision !== undefined) {
       obj.revision = Math.round(message.revision);
     }
+    if (message.replayed !== false) {
+      obj.replayed = message.replayed;
+    }
     return obj;
   },
 
@@ -1145,6 +1194,7 @@ export const RevertResponse: MessageFns<RevertResponse> = {
     message.restored = object.restored?.map((e) => HistoryEntry.fromPartial(e)) || [];
     message.context = object.context ?? noBytes;
     message.revision = object.revision ?? undefined;
+    message.replayed = object.replayed ?? false;
     return message;
   },
 };
@@ -1157,6 +1207,9 @@ function createBaseRevertRangeRequest(): RevertRangeRequest {
     writtenBefore: undefined,
     dryRun: false,
     resumeToken: noBytes,
+    deletionsOnly: false,
+    author: undefined,
+    local: false,
   };
 }
 
@@ -1179,6 +1232,15 @@ export const RevertRangeRequest: MessageFns<RevertRangeRequest> = {
     }
     if (message.resumeToken.length !== 0) {
       writer.uint32(50).bytes(message.resumeToken);
+    }
+    if (message.deletionsOnly !== false) {
+      writer.uint32(56).bool(message.deletionsOnly);
+    }
+    if (message.author !== undefined) {
+      writer.uint32(66).string(message.author);
+    }
+    if (message.local !== false) {
+      writer.uint32(72).bool(message.local);
     }
     return writer;
   },
@@ -1244,6 +1306,30 @@ export const RevertRangeRequest: MessageFns<RevertRangeRequest> = {
             message.resumeToken = reader.bytes();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.deletionsOnly = reader.bool();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.author = reader.string();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.local = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1280,6 +1366,13 @@ export const RevertRangeRequest: MessageFns<RevertRangeRequest> = {
         : isSet(object.resume_token)
         ? bytesFromBase64(object.resume_token)
         : noBytes,
+      deletionsOnly: isSet(object.deletionsOnly)
+        ? globalThis.Boolean(object.deletionsOnly)
+        : isSet(object.deletions_only)
+        ? globalThis.Boolean(object.deletions_only)
+        : false,
+      author: isSet(object.author) ? globalThis.String(object.author) : undefined,
+      local: isSet(object.local) ? globalThis.Boolean(object.local) : false,
     };
   },
 
@@ -1303,6 +1396,15 @@ export const RevertRangeRequest: MessageFns<RevertRangeRequest> = {
     if (message.resumeToken.length !== 0) {
       obj.resumeToken = base64FromBytes(message.resumeToken);
     }
+    if (message.deletionsOnly !== false) {
+      obj.deletionsOnly = message.deletionsOnly;
+    }
+    if (message.author !== undefined) {
+      obj.author = message.author;
+    }
+    if (message.local !== false) {
+      obj.local = message.local;
+    }
     return obj;
   },
 
@@ -1321,6 +1423,9 @@ export const RevertRangeRequest: MessageFns<RevertRangeRequest> = {
       : undefined;
     message.dryRun = object.dryRun ?? false;
     message.resumeToken = object.resumeToken ?? noBytes;
+    message.deletionsOnly = object.deletionsOnly ?? false;
+    message.author = object.author ?? undefined;
+    message.local = object.local ?? false;
     return message;
   },
 };
@@ -1469,7 +1574,7 @@ export const RevertRangeResponse: MessageFns<RevertRangeResponse> = {
 };
 
 function createBaseRevertedKey(): RevertedKey {
-  return { key: undefined, outcome: 0 };
+  return { key: undefined, outcome: 0, reason: "" };
 }
 
 export const RevertedKey: MessageFns<RevertedKey> = {
@@ -1479,6 +1584,9 @@ export const RevertedKey: MessageFns<RevertedKey> = {
     }
     if (message.outcome !== 0) {
       writer.uint32(16).int32(message.outcome);
+    }
+    if (message.reason !== "") {
+      writer.uint32(26).string(message.reason);
     }
     return writer;
   },
@@ -1512,6 +1620,14 @@ export const RevertedKey: MessageFns<RevertedKey> = {
             message.outcome = reader.int32() as any;
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.reason = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1528,6 +1644,7 @@ export const RevertedKey: MessageFns<RevertedKey> = {
     return {
       key: isSet(object.key) ? Key.fromJSON(object.key) : undefined,
       outcome: isSet(object.outcome) ? revertOutcomeFromJSON(object.outcome) : 0,
+      reason: isSet(object.reason) ? globalThis.String(object.reason) : "",
     };
   },
 
@@ -1539,6 +1656,9 @@ export const RevertedKey: MessageFns<RevertedKey> = {
     if (message.outcome !== 0) {
       obj.outcome = revertOutcomeToJSON(message.outcome);
     }
+    if (message.reason !== "") {
+      obj.reason = message.reason;
+    }
     return obj;
   },
 
@@ -1549,6 +1669,7 @@ export const RevertedKey: MessageFns<RevertedKey> = {
     const message = createBaseRevertedKey();
     message.key = (object.key !== undefined && object.key !== null) ? Key.fromPartial(object.key) : undefined;
     message.outcome = object.outcome ?? 0;
+    message.reason = object.reason ?? "";
     return message;
   },
 };
@@ -1573,7 +1694,7 @@ export const HistoryServiceDefinition = {
     },
     /**
      * Restores an earlier state of a key with a new write. The write never replaces a change that the revert hasn't read.
-     * The call requires permission to read and write the key.
+     * The call requires permission to read the key, and to write or delete it, depending on the outcome.
      */
     revert: {
       name: "Revert",
@@ -1586,7 +1707,8 @@ export const HistoryServiceDefinition = {
     /**
      * Reverts every key in a range to its state at an earlier time. It restores the keys that have been deleted since
      * then, and deletes the keys that have been created. The call is not atomic. You can interrupt it at any time and
-     * resume it on any node.
+     * resume it on any node. It requires permission to read the range, and each change requires permission to write or
+     * delete its key.
      */
     revertRange: {
       name: "RevertRange",
@@ -1607,13 +1729,14 @@ export interface HistoryServiceImplementation<CallContextExt = {}> {
   ): Promise<DeepPartial<GetHistoryResponse>>;
   /**
    * Restores an earlier state of a key with a new write. The write never replaces a change that the revert hasn't read.
-   * The call requires permission to read and write the key.
+   * The call requires permission to read the key, and to write or delete it, depending on the outcome.
    */
   revert(request: RevertRequest, context: CallContext & CallContextExt): Promise<DeepPartial<RevertResponse>>;
   /**
    * Reverts every key in a range to its state at an earlier time. It restores the keys that have been deleted since
    * then, and deletes the keys that have been created. The call is not atomic. You can interrupt it at any time and
-   * resume it on any node.
+   * resume it on any node. It requires permission to read the range, and each change requires permission to write or
+   * delete its key.
    */
   revertRange(
     request: RevertRangeRequest,
@@ -1629,13 +1752,14 @@ export interface HistoryServiceClient<CallOptionsExt = {}> {
   ): Promise<GetHistoryResponse>;
   /**
    * Restores an earlier state of a key with a new write. The write never replaces a change that the revert hasn't read.
-   * The call requires permission to read and write the key.
+   * The call requires permission to read the key, and to write or delete it, depending on the outcome.
    */
   revert(request: DeepPartial<RevertRequest>, options?: CallOptions & CallOptionsExt): Promise<RevertResponse>;
   /**
    * Reverts every key in a range to its state at an earlier time. It restores the keys that have been deleted since
    * then, and deletes the keys that have been created. The call is not atomic. You can interrupt it at any time and
-   * resume it on any node.
+   * resume it on any node. It requires permission to read the range, and each change requires permission to write or
+   * delete its key.
    */
   revertRange(
     request: DeepPartial<RevertRangeRequest>,
