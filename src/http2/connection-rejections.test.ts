@@ -46,7 +46,6 @@ test.each([
   ['empty DATA frames', many(30_000, frameTypes.data, 0, 1, Buffer.alloc(0))],
   ['unknown frames', many(30_000, 200, 0, 0, Buffer.alloc(0))],
   ['PRIORITY', many(30_000, frameTypes.priority, 0, 1, Buffer.from([0, 0, 0, 3, 0]))],
-  ['RST_STREAM', many(30_000, frameTypes.reset, 0, 1, uint32(errorCodes.cancel))],
 ])('a flood of %s ends the connection', async (_, flood) => {
   await server.start({}, frozenClockEnv());
   const client = new RawHttp2Client(server.port);
@@ -57,16 +56,13 @@ test.each([
   await expect.poll(() => (server.served[0] as Served).over).toBeGreaterThan(0);
 });
 
-test.each([
-  ['reset', frameTypes.reset, uint32(errorCodes.cancel)],
-  ['reset by a stream error', frameTypes.windowUpdate, uint32(0)],
-] as const)('a flood of streams that are opened and %s closes the connection', async (_, type, payload) => {
+test('a flood of streams that are opened and reset by a stream error closes the connection', async () => {
   await server.start({}, frozenClockEnv());
   const client = new RawHttp2Client(server.port);
   const calls: Buffer[] = [];
   for (let id = 1; id < 20_000; id += 2) {
     calls.push(many(1, frameTypes.headers, endHeaders, id, callHeaders('/a')));
-    calls.push(many(1, type, 0, id, payload));
+    calls.push(many(1, frameTypes.windowUpdate, 0, id, uint32(0)));
   }
   client.socket.write(Buffer.concat(calls));
   await expect.poll(() => client.goawayCodes).toEqual([errorCodes.enhanceYourCalm]);

@@ -34,7 +34,6 @@ import { HpackDecoder, listBytesMax } from './hpack-decoder.ts';
 import { type FlushLater, Output } from './output.ts';
 import { readSettings } from './peer-settings.ts';
 import { connectionWindow, ReceiveWindow } from './receive-window.ts';
-import { ResetMemory } from './reset-memory.ts';
 import type { Http2Stream, Session, StreamHost } from './stream.ts';
 
 export interface ConnectionOptions extends LifeOptions {
@@ -73,7 +72,6 @@ export abstract class Connection implements StreamHost, Session {
   protected readonly env: Env;
   protected readonly decoder: HpackDecoder = new HpackDecoder();
   protected readonly streams: RenewedMap<number, Http2Stream> = new RenewedMap<number, Http2Stream>();
-  protected readonly resets: ResetMemory;
   protected readonly guard: FloodGuard;
   protected readonly life: ConnectionLife;
   /** The arrival time of the chunk being parsed. */
@@ -110,7 +108,6 @@ export abstract class Connection implements StreamHost, Session {
     this.#ageGraceMs = options.ageGraceMs;
     this.nowMs = env.clock.monotonicMs();
     this.#window = new ReceiveWindow(uploads, this.nowMs);
-    this.resets = new ResetMemory(2 * streamsMax);
     this.guard = new FloodGuard(this.nowMs);
     this.#reader = new FrameReader(
       (type, frameFlags, id, bytes, start, end) => this.#frame(type, frameFlags, id, bytes, start, end),
@@ -196,7 +193,6 @@ export abstract class Connection implements StreamHost, Session {
     this.output.forget(stream);
     this.streams.delete(stream.id);
     this.#window.narrow(stream.widenedBy);
-    if (!stream.isHalfClosed) this.resets.add(stream.id);
     if (this.streams.size > 0) return;
     this.life.idle();
     this.endIfDone();
@@ -206,7 +202,7 @@ export abstract class Connection implements StreamHost, Session {
   protected endIfDone(): void {}
 
   streamError(stream: Http2Stream, code: number): void {
-    this.guard.reset(this.nowMs);
+    this.guard.streamError(this.nowMs);
     stream.close(code);
   }
 
@@ -229,7 +225,12 @@ export abstract class Connection implements StreamHost, Session {
     } catch (error) {
       if (!(error instanceof ConnectionError)) throw error;
       this.#fail(error);
+      return;
     }
+    const pauseMs = this.guard.pauseMs(this.nowMs);
+    if (pauseMs === 0) return;
+    this.socket.pause();
+    this.env.timers.after(pauseMs, () => this.socket.resume());
   }
 
   #frame(type: number, frameFlags: number, id: number, bytes: Buffer, start: number, end: number): void {
@@ -309,9 +310,12 @@ export abstract class Connection implements StreamHost, Session {
   #reset(id: number, bytes: Buffer, start: number, end: number): void {
     if (end - start !== 4) throw sizeError('RST_STREAM');
     if (id === 0 || this.#isIdle(id)) throw protocolError('RST_STREAM on an idle stream');
-    this.guard.reset(this.nowMs);
     const stream = this.streams.get(id);
-    if (stream === undefined) return;
+    if (stream === undefined) {
+      this.guard.lateFrame(this.nowMs);
+      return;
+    }
+    this.guard.cancellation(this.nowMs);
     stream.isHalfClosed = true;
     stream.abandon(bytes.readUInt32BE(start));
   }
@@ -402,14 +406,11 @@ export abstract class Connection implements StreamHost, Session {
     const stream = this.streams.get(id);
     if (stream?.isHalfClosed === false) return stream;
     if (this.#isIdle(id)) throw protocolError('frame received on an idle stream');
-    if (stream !== undefined) {
-      this.streamError(stream, errorCodes.streamClosed);
-      return undefined;
-    }
-    // Ignore frames that the peer sent before it received this side's RST_STREAM or GOAWAY.
-    if (this.resets.has(id) || id > this.servedUntil) return undefined;
-    this.guard.idleFrame(this.nowMs);
-    throw new ConnectionError(errorCodes.streamClosed, 'the stream is closed');
+    // A frame for a closed stream is ignored, whichever side closed it. For example, grpc-java can send a queued request after it
+    // has reset the stream.
+    if (stream === undefined) this.guard.lateFrame(this.nowMs);
+    else this.streamError(stream, errorCodes.streamClosed);
+    return undefined;
   }
 }
 

@@ -1,14 +1,16 @@
-/** Closes connections that flood the server with resets or control frames. */
+/** Slows down connections that cancel too many calls, and closes those that flood the server with errors or control frames. */
 
 import { TokenBucket } from '../core/rate-limit/token-bucket.ts';
 import { ConnectionError, errorCodes } from './frame.ts';
 
 /**
- * The rate and burst limit for stream resets, which protects against Rapid Reset attacks (CVE-2023-44487). The limit is high
- * because legitimate clients also cancel calls, at their deadlines or when another node responds first. A call that is reset in the
- * same tick in which it arrived causes no work.
+ * The rate and burst limit for cancellations, which protects against Rapid Reset attacks (CVE-2023-44487). A legitimate client can
+ * exceed any limit, for example if thousands of its calls reach their deadline together. Excess cancellations therefore only delay
+ * the connection's input. A call that is reset in the same tick in which it arrived causes no work.
  */
-const resetsPerSecond = 5_000;
+const cancellationsPerSecond = 5_000;
+/** The rate and burst limit for stream errors, which a correct client doesn't cause. */
+const streamErrorsPerSecond = 5_000;
 /** The rate and burst limit for frames that carry no request data. */
 const idleFramesPerSecond = 10_000;
 /**
@@ -19,20 +21,36 @@ const idleFramesPerSecond = 10_000;
 const idleFramesPerData = 4;
 
 export class FloodGuard {
-  readonly #resets: TokenBucket;
+  readonly #cancellations: TokenBucket;
+  readonly #streamErrors: TokenBucket;
   readonly #idleFrames: TokenBucket;
   #freeFrames = 0;
 
   constructor(nowMs: number) {
-    this.#resets = new TokenBucket({ ratePerSecond: resetsPerSecond, burstSeconds: 1 }, nowMs);
+    this.#cancellations = new TokenBucket({ ratePerSecond: cancellationsPerSecond, burstSeconds: 1 }, nowMs);
+    this.#streamErrors = new TokenBucket({ ratePerSecond: streamErrorsPerSecond, burstSeconds: 1 }, nowMs);
     this.#idleFrames = new TokenBucket({ ratePerSecond: idleFramesPerSecond, burstSeconds: 1 }, nowMs);
   }
 
-  /**
-   * Counts a stream that was rejected, or that was reset before it got a response. Throws ConnectionError if the limit is exceeded.
-   */
-  reset(nowMs: number): void {
-    charge(this.#resets, nowMs, 'too many stream resets');
+  /** Counts a stream that the peer has reset, or that was refused because too many are open. */
+  cancellation(nowMs: number): void {
+    this.#cancellations.charge(1, nowMs);
+  }
+
+  /** Counts a frame for a closed stream. Some clients send one after every call. */
+  lateFrame(nowMs: number): void {
+    if (this.#freeFrames > 0) this.#freeFrames--;
+    else this.cancellation(nowMs);
+  }
+
+  /** Returns how long the connection must wait before it reads more input. */
+  pauseMs(nowMs: number): number {
+    return this.#cancellations.waitMs(nowMs);
+  }
+
+  /** Counts a stream that was reset because the peer broke the protocol. Throws ConnectionError if the limit is exceeded. */
+  streamError(nowMs: number): void {
+    charge(this.#streamErrors, nowMs, 'too many stream errors');
   }
 
   data(): void {

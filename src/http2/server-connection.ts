@@ -64,25 +64,21 @@ export class ServerConnection extends Connection {
     const head = this.#heads.read(bytes, start, end);
     // 6.8: the GOAWAY already excluded this stream.
     if (id > this.servedUntil) return;
-    if (this.streams.size >= this.#streamsMax) this.#reject(id, errorCodes.refusedStream);
-    else if (head === 'malformed' || dependsOnItself || (endStream && (head.contentLength ?? 0) > 0)) {
-      this.#reject(id, errorCodes.protocol);
+    if (this.streams.size >= this.#streamsMax) {
+      this.guard.cancellation(this.nowMs);
+      this.output.reset(id, errorCodes.refusedStream);
+    } else if (head === 'malformed' || dependsOnItself || (endStream && (head.contentLength ?? 0) > 0)) {
+      this.guard.streamError(this.nowMs);
+      this.output.reset(id, errorCodes.protocol);
     } else this.#open(id, head, endStream);
   }
 
   #open(id: number, head: RequestHead, endStream: boolean): void {
-    if (head.isTooLarge) this.guard.reset(this.nowMs);
+    if (head.isTooLarge) this.guard.streamError(this.nowMs);
     const stream = new Http2Stream(this, id, this.sendWindow, head.contentLength);
     this.streams.set(id, stream);
     this.life.busy();
     this.#serve(stream, head, this);
     if (endStream) stream.halfClose();
-  }
-
-  /** Rejects a new stream. Rejections cost CPU too, so they count toward the reset limit. */
-  #reject(id: number, code: number): void {
-    this.guard.reset(this.nowMs);
-    this.output.reset(id, code);
-    this.resets.add(id);
   }
 }

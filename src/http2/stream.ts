@@ -29,7 +29,7 @@ export interface StreamHost {
   /** Reserves extra receive window for a high-latency client. Returns 0 if none is available. */
   widening(): number;
   /**
-   * Resets the stream with a stream error (5.4.2), and counts the reset toward the flood limit. Otherwise, a client could start
+   * Resets the stream with a stream error (5.4.2), and counts the error toward the flood limit. Otherwise, a client could start
    * unlimited calls, because a reset frees the stream's slot while its call keeps running (CVE-2025-8671).
    */
   streamError(stream: Http2Stream, code: number): void;

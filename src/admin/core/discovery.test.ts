@@ -38,6 +38,11 @@ test.each([
   });
 });
 
+test('recommends a region if the endpoints span several', () => {
+  const off = discoveryOff('auto', ['eu:7400', 'us:7400'], [{ client: 'eu:7400' }], [{ client: 'us:7400' }]);
+  expect(off?.reason).toMatch(/span several regions, because us:7400 .* set the client's region/);
+});
+
 test('an identity depends on the cluster, the node and the store, but not on the replica IDs of one store', async () => {
   const hash64 = await loadHash64();
   const of = (cluster: string, node: string, replica?: number): number =>

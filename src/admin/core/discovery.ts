@@ -24,12 +24,14 @@ export interface DiscoveryOff {
 
 /**
  * Returns undefined if the client may discover members. In `auto` mode, an endpoint that no member advertises may be a proxy that the
- * client must not bypass. A client that lists a single node has chosen that node, and keeps it.
+ * client must not bypass. A client that lists a single node has chosen that node, and keeps it. `members` are those of this node's
+ * region.
  */
 export function discoveryOff(
   mode: DiscoveryMode,
   endpoints: readonly string[],
   members: readonly ClientAddresses[],
+  otherRegions: readonly ClientAddresses[] = [],
 ): DiscoveryOff | undefined {
   if (mode === 'always') return undefined;
   if (mode === 'never') return { reason: "the cluster's listen.discovery is never", isWarning: false };
@@ -38,6 +40,11 @@ export function discoveryOff(
   const unknown = endpoints.filter((endpoint) => !advertised.has(endpoint));
   const [first] = unknown;
   if (first !== undefined) {
+    if (otherRegions.some(({ client, machine }) => first === client || first === machine))
+      return {
+        reason: `the endpoints span several regions, because ${first} is in another one; set the client's region, or list the nodes of one region`,
+        isWarning: true,
+      };
     const [example] = advertised;
     const list = example === undefined ? '' : `list only advertised addresses such as ${example}, or `;
     return {
