@@ -118,7 +118,12 @@ type Bucket struct {
 	Copies map[string]uint32 `protobuf:"bytes,20,rep,name=copies,proto3" json:"copies,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The region whose replicas normally lead the keys of a linearizable bucket. It is empty if the bucket isn't
 	// linearizable or the cluster has no regions.
-	LeaderRegion  string `protobuf:"bytes,21,opt,name=leader_region,json=leaderRegion,proto3" json:"leader_region,omitempty"`
+	LeaderRegion string `protobuf:"bytes,21,opt,name=leader_region,json=leaderRegion,proto3" json:"leader_region,omitempty"`
+	// The number of writes that the history of each key keeps. Default: unset, which means that the bucket keeps no
+	// history.
+	History *uint32 `protobuf:"varint,22,opt,name=history,proto3,oneof" json:"history,omitempty"`
+	// How long the history keeps a write after it has been replaced. It is set only with `history`. Default: 7 days.
+	HistoryAge    *durationpb.Duration `protobuf:"bytes,23,opt,name=history_age,json=historyAge,proto3" json:"history_age,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -249,6 +254,20 @@ func (x *Bucket) GetLeaderRegion() string {
 		return x.LeaderRegion
 	}
 	return ""
+}
+
+func (x *Bucket) GetHistory() uint32 {
+	if x != nil && x.History != nil {
+		return *x.History
+	}
+	return 0
+}
+
+func (x *Bucket) GetHistoryAge() *durationpb.Duration {
+	if x != nil {
+		return x.HistoryAge
+	}
+	return nil
 }
 
 // A request for one bucket.
@@ -467,7 +486,7 @@ var File_kindred_v1_bucket_proto protoreflect.FileDescriptor
 const file_kindred_v1_bucket_proto_rawDesc = "" +
 	"\n" +
 	"\x17kindred/v1/bucket.proto\x12\n" +
-	"kindred.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x16kindred/v1/types.proto\"\xa9\a\n" +
+	"kindred.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x16kindred/v1/types.proto\"\x90\b\n" +
 	"\x06Bucket\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vreplication\x18\x02 \x01(\rR\vreplication\x12?\n" +
@@ -483,10 +502,15 @@ const file_kindred_v1_bucket_proto_rawDesc = "" +
 	"defaultTtl\x12&\n" +
 	"\x0fmax_value_bytes\x18\x11 \x01(\x04R\rmaxValueBytes\x126\n" +
 	"\x06copies\x18\x14 \x03(\v2\x1e.kindred.v1.Bucket.CopiesEntryR\x06copies\x12#\n" +
-	"\rleader_region\x18\x15 \x01(\tR\fleaderRegion\x1a9\n" +
+	"\rleader_region\x18\x15 \x01(\tR\fleaderRegion\x12\x1d\n" +
+	"\ahistory\x18\x16 \x01(\rH\x00R\ahistory\x88\x01\x01\x12:\n" +
+	"\vhistory_age\x18\x17 \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"historyAge\x1a9\n" +
 	"\vCopiesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01J\x04\b\x03\x10\x04J\x04\b\t\x10\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01B\n" +
+	"\n" +
+	"\b_historyJ\x04\b\x03\x10\x04J\x04\b\t\x10\n" +
 	"J\x04\b\n" +
 	"\x10\vJ\x04\b\x0f\x10\x10J\x04\b\x10\x10\x11J\x04\b\x12\x10\x13J\x04\b\x13\x10\x14R\vdatacentersR\x0emerge_functionR\n" +
 	"write_modeR\x12idempotency_windowR\x11tombstone_min_ageR\x05quotaR\x0estorage_engine\"&\n" +
@@ -553,17 +577,18 @@ var file_kindred_v1_bucket_proto_depIdxs = []int32{
 	10, // 5: kindred.v1.Bucket.default_blind_write:type_name -> kindred.v1.BlindWrite
 	11, // 6: kindred.v1.Bucket.default_ttl:type_name -> google.protobuf.Duration
 	6,  // 7: kindred.v1.Bucket.copies:type_name -> kindred.v1.Bucket.CopiesEntry
-	1,  // 8: kindred.v1.GetBucketResponse.bucket:type_name -> kindred.v1.Bucket
-	1,  // 9: kindred.v1.ListBucketsResponse.buckets:type_name -> kindred.v1.Bucket
-	2,  // 10: kindred.v1.BucketService.GetBucket:input_type -> kindred.v1.GetBucketRequest
-	4,  // 11: kindred.v1.BucketService.ListBuckets:input_type -> kindred.v1.ListBucketsRequest
-	3,  // 12: kindred.v1.BucketService.GetBucket:output_type -> kindred.v1.GetBucketResponse
-	5,  // 13: kindred.v1.BucketService.ListBuckets:output_type -> kindred.v1.ListBucketsResponse
-	12, // [12:14] is the sub-list for method output_type
-	10, // [10:12] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	11, // 8: kindred.v1.Bucket.history_age:type_name -> google.protobuf.Duration
+	1,  // 9: kindred.v1.GetBucketResponse.bucket:type_name -> kindred.v1.Bucket
+	1,  // 10: kindred.v1.ListBucketsResponse.buckets:type_name -> kindred.v1.Bucket
+	2,  // 11: kindred.v1.BucketService.GetBucket:input_type -> kindred.v1.GetBucketRequest
+	4,  // 12: kindred.v1.BucketService.ListBuckets:input_type -> kindred.v1.ListBucketsRequest
+	3,  // 13: kindred.v1.BucketService.GetBucket:output_type -> kindred.v1.GetBucketResponse
+	5,  // 14: kindred.v1.BucketService.ListBuckets:output_type -> kindred.v1.ListBucketsResponse
+	13, // [13:15] is the sub-list for method output_type
+	11, // [11:13] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_kindred_v1_bucket_proto_init() }
@@ -572,6 +597,7 @@ func file_kindred_v1_bucket_proto_init() {
 		return
 	}
 	file_kindred_v1_types_proto_init()
+	file_kindred_v1_bucket_proto_msgTypes[0].OneofWrappers = []any{}
 	file_kindred_v1_bucket_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -135,7 +135,7 @@ func (x GetWriteOutcomeResponse_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use GetWriteOutcomeResponse_Outcome.Descriptor instead.
 func (GetWriteOutcomeResponse_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{33, 0}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{34, 0}
 }
 
 // What a scan returns for each key.
@@ -198,7 +198,7 @@ func (x ScanRequest_Content) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ScanRequest_Content.Descriptor instead.
 func (ScanRequest_Content) EnumDescriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{34, 0}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{35, 0}
 }
 
 // A request to read one key.
@@ -398,8 +398,11 @@ type PutRequest struct {
 	// fields, it lets a read-modify-write restart the default TTL without ever removing an expiration time.
 	// Default: false.
 	PrefersDefaultTtl *bool `protobuf:"varint,15,opt,name=prefers_default_ttl,json=prefersDefaultTtl,proto3,oneof" json:"prefers_default_ttl,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Whether to return the state that the write replaces, in `PutResponse.previous`. This option requires permission to
+	// read the key. Default: false.
+	ReturnPrevious *bool `protobuf:"varint,16,opt,name=return_previous,json=returnPrevious,proto3,oneof" json:"return_previous,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PutRequest) Reset() {
@@ -559,6 +562,13 @@ func (x *PutRequest) GetInheritsExpiry() bool {
 func (x *PutRequest) GetPrefersDefaultTtl() bool {
 	if x != nil && x.PrefersDefaultTtl != nil {
 		return *x.PrefersDefaultTtl
+	}
+	return false
+}
+
+func (x *PutRequest) GetReturnPrevious() bool {
+	if x != nil && x.ReturnPrevious != nil {
+		return *x.ReturnPrevious
 	}
 	return false
 }
@@ -885,7 +895,11 @@ type PutResponse struct {
 	VersionsHeld uint32 `protobuf:"varint,6,opt,name=versions_held,json=versionsHeld,proto3" json:"versions_held,omitempty"`
 	// The key's revision after this write, or its current revision if nothing was written. It is set only in linearizable
 	// buckets. Locks use the revision as their fencing token.
-	Revision      *uint64 `protobuf:"varint,7,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
+	Revision *uint64 `protobuf:"varint,7,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
+	// The state of the key just before this write, as `Get` returns it, but without a report. It is set if the write was
+	// applied and `PutRequest.return_previous` is true. Outside of linearizable buckets, concurrent writes can return the
+	// same state.
+	Previous      *GetResponse `protobuf:"bytes,8,opt,name=previous,proto3,oneof" json:"previous,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -969,6 +983,13 @@ func (x *PutResponse) GetRevision() uint64 {
 	return 0
 }
 
+func (x *PutResponse) GetPrevious() *GetResponse {
+	if x != nil {
+		return x.Previous
+	}
+	return nil
+}
+
 // A request to delete one key.
 type DeleteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -991,7 +1012,12 @@ type DeleteRequest struct {
 	// later write then survives the deletion, even if it comes from a node whose clock is behind. This option requires a
 	// context. In other buckets, a deletion with a context always preserves later writes. With this option, a counter
 	// that has changed is kept without a `CONFLICT`. Default: false.
-	KeepsLater    *bool `protobuf:"varint,7,opt,name=keeps_later,json=keepsLater,proto3,oneof" json:"keeps_later,omitempty"`
+	KeepsLater *bool `protobuf:"varint,7,opt,name=keeps_later,json=keepsLater,proto3,oneof" json:"keeps_later,omitempty"`
+	// Whether to return the state that the deletion replaces. See `PutRequest.return_previous`. In a linearizable bucket,
+	// exactly one of several concurrent deletions gets the value.
+	ReturnPrevious *bool `protobuf:"varint,8,opt,name=return_previous,json=returnPrevious,proto3,oneof" json:"return_previous,omitempty"`
+	// Whether to also erase the key's history, for example because a secret was stored by mistake. Default: false.
+	Purge         *bool `protobuf:"varint,9,opt,name=purge,proto3,oneof" json:"purge,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1086,6 +1112,20 @@ func (x *DeleteRequest) GetKeepsLater() bool {
 	return false
 }
 
+func (x *DeleteRequest) GetReturnPrevious() bool {
+	if x != nil && x.ReturnPrevious != nil {
+		return *x.ReturnPrevious
+	}
+	return false
+}
+
+func (x *DeleteRequest) GetPurge() bool {
+	if x != nil && x.Purge != nil {
+		return *x.Purge
+	}
+	return false
+}
+
 type isDeleteRequest_Causality interface {
 	isDeleteRequest_Causality()
 }
@@ -1128,7 +1168,12 @@ type DeleteResponse struct {
 	// `PutResponse.versions_held`.
 	VersionsHeld uint32 `protobuf:"varint,6,opt,name=versions_held,json=versionsHeld,proto3" json:"versions_held,omitempty"`
 	// The revision of the key. See `PutResponse.revision`.
-	Revision      *uint64 `protobuf:"varint,7,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
+	Revision *uint64 `protobuf:"varint,7,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
+	// The state of the key just before this deletion. See `PutResponse.previous`.
+	Previous *GetResponse `protobuf:"bytes,8,opt,name=previous,proto3,oneof" json:"previous,omitempty"`
+	// Whether the key had a value just before this deletion. It is always set if `DeleteRequest.return_previous` is true.
+	// Otherwise, it is unset if the deletion didn't read the key at its consistency level.
+	Existed       *bool `protobuf:"varint,9,opt,name=existed,proto3,oneof" json:"existed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1212,6 +1257,20 @@ func (x *DeleteResponse) GetRevision() uint64 {
 	return 0
 }
 
+func (x *DeleteResponse) GetPrevious() *GetResponse {
+	if x != nil {
+		return x.Previous
+	}
+	return nil
+}
+
+func (x *DeleteResponse) GetExisted() bool {
+	if x != nil && x.Existed != nil {
+		return *x.Existed
+	}
+	return false
+}
+
 // A request to change the expiration time of one key.
 type TouchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1230,7 +1289,10 @@ type TouchRequest struct {
 	// `FAILED_PRECONDITION` (`CONFLICT`). Default: empty, in which case the touch applies to whichever version is stored.
 	Context []byte `protobuf:"bytes,5,opt,name=context,proto3" json:"context,omitempty"`
 	// The write options. Default: the bucket's settings.
-	Options       *WriteOptions `protobuf:"bytes,6,opt,name=options,proto3" json:"options,omitempty"`
+	Options *WriteOptions `protobuf:"bytes,6,opt,name=options,proto3" json:"options,omitempty"`
+	// Whether to return the value, in `TouchResponse.current`. This option requires permission to read the key.
+	// Default: false.
+	ReturnValue   *bool `protobuf:"varint,7,opt,name=return_value,json=returnValue,proto3,oneof" json:"return_value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1320,6 +1382,13 @@ func (x *TouchRequest) GetOptions() *WriteOptions {
 	return nil
 }
 
+func (x *TouchRequest) GetReturnValue() bool {
+	if x != nil && x.ReturnValue != nil {
+		return *x.ReturnValue
+	}
+	return false
+}
+
 type isTouchRequest_Expiry interface {
 	isTouchRequest_Expiry()
 }
@@ -1356,7 +1425,10 @@ type TouchResponse struct {
 	// A context that covers the current state of the key, at most 64 KiB.
 	Context []byte `protobuf:"bytes,2,opt,name=context,proto3" json:"context,omitempty"`
 	// The replication status of the write at the time of the response. It is unset if the touch was not applied.
-	Report        *WriteReport `protobuf:"bytes,3,opt,name=report,proto3" json:"report,omitempty"`
+	Report *WriteReport `protobuf:"bytes,3,opt,name=report,proto3" json:"report,omitempty"`
+	// The state of the key after the touch, as `Get` returns it, but without a report. It is set if
+	// `TouchRequest.return_value` is true.
+	Current       *GetResponse `protobuf:"bytes,4,opt,name=current,proto3,oneof" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1408,6 +1480,13 @@ func (x *TouchResponse) GetContext() []byte {
 func (x *TouchResponse) GetReport() *WriteReport {
 	if x != nil {
 		return x.Report
+	}
+	return nil
+}
+
+func (x *TouchResponse) GetCurrent() *GetResponse {
+	if x != nil {
+		return x.Current
 	}
 	return nil
 }
@@ -2680,7 +2759,10 @@ type TransactResponse struct {
 	// not applied or if `replayed` is true.
 	Revisions []uint64 `protobuf:"varint,3,rep,packed,name=revisions,proto3" json:"revisions,omitempty"`
 	// Whether this is the outcome of an earlier call with the same request ID.
-	Replayed      bool `protobuf:"varint,4,opt,name=replayed,proto3" json:"replayed,omitempty"`
+	Replayed bool `protobuf:"varint,4,opt,name=replayed,proto3" json:"replayed,omitempty"`
+	// The new counts of the `count` counters that the mutations changed, in the order of the mutations. The list is empty
+	// if the transaction was not applied. It leaves out the keys that the caller may not read.
+	Counts        []*NewCount `protobuf:"bytes,5,rep,name=counts,proto3" json:"counts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2743,6 +2825,77 @@ func (x *TransactResponse) GetReplayed() bool {
 	return false
 }
 
+func (x *TransactResponse) GetCounts() []*NewCount {
+	if x != nil {
+		return x.Counts
+	}
+	return nil
+}
+
+// The count of one counter after a transaction.
+type NewCount struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The zero-based position of the update in `TransactRequest.mutations`.
+	Mutation uint32 `protobuf:"varint,1,opt,name=mutation,proto3" json:"mutation,omitempty"`
+	// The path of the counter, as in `Change.path`.
+	Path []string `protobuf:"bytes,2,rep,name=path,proto3" json:"path,omitempty"`
+	// The count.
+	Value         int64 `protobuf:"zigzag64,3,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NewCount) Reset() {
+	*x = NewCount{}
+	mi := &file_kindred_v1_kv_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NewCount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NewCount) ProtoMessage() {}
+
+func (x *NewCount) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_kv_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NewCount.ProtoReflect.Descriptor instead.
+func (*NewCount) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *NewCount) GetMutation() uint32 {
+	if x != nil {
+		return x.Mutation
+	}
+	return 0
+}
+
+func (x *NewCount) GetPath() []string {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *NewCount) GetValue() int64 {
+	if x != nil {
+		return x.Value
+	}
+	return 0
+}
+
 // A request to read several keys at a single instant.
 type TransactGetRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2755,7 +2908,7 @@ type TransactGetRequest struct {
 
 func (x *TransactGetRequest) Reset() {
 	*x = TransactGetRequest{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[26]
+	mi := &file_kindred_v1_kv_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2767,7 +2920,7 @@ func (x *TransactGetRequest) String() string {
 func (*TransactGetRequest) ProtoMessage() {}
 
 func (x *TransactGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[26]
+	mi := &file_kindred_v1_kv_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2780,7 +2933,7 @@ func (x *TransactGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactGetRequest.ProtoReflect.Descriptor instead.
 func (*TransactGetRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{26}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TransactGetRequest) GetKeys() []*Key {
@@ -2801,7 +2954,7 @@ type TransactGetResponse struct {
 
 func (x *TransactGetResponse) Reset() {
 	*x = TransactGetResponse{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[27]
+	mi := &file_kindred_v1_kv_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2813,7 +2966,7 @@ func (x *TransactGetResponse) String() string {
 func (*TransactGetResponse) ProtoMessage() {}
 
 func (x *TransactGetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[27]
+	mi := &file_kindred_v1_kv_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2826,7 +2979,7 @@ func (x *TransactGetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactGetResponse.ProtoReflect.Descriptor instead.
 func (*TransactGetResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{27}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TransactGetResponse) GetResults() []*GetResponse {
@@ -2848,7 +3001,7 @@ type PipelineRequest struct {
 
 func (x *PipelineRequest) Reset() {
 	*x = PipelineRequest{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[28]
+	mi := &file_kindred_v1_kv_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2860,7 +3013,7 @@ func (x *PipelineRequest) String() string {
 func (*PipelineRequest) ProtoMessage() {}
 
 func (x *PipelineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[28]
+	mi := &file_kindred_v1_kv_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2873,7 +3026,7 @@ func (x *PipelineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineRequest.ProtoReflect.Descriptor instead.
 func (*PipelineRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{28}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PipelineRequest) GetOperations() []*Operation {
@@ -2914,7 +3067,7 @@ type Operation struct {
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[29]
+	mi := &file_kindred_v1_kv_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2926,7 +3079,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[29]
+	mi := &file_kindred_v1_kv_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2939,7 +3092,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{29}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Operation) GetId() uint64 {
@@ -3088,7 +3241,7 @@ type PipelineResponse struct {
 
 func (x *PipelineResponse) Reset() {
 	*x = PipelineResponse{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[30]
+	mi := &file_kindred_v1_kv_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3100,7 +3253,7 @@ func (x *PipelineResponse) String() string {
 func (*PipelineResponse) ProtoMessage() {}
 
 func (x *PipelineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[30]
+	mi := &file_kindred_v1_kv_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3113,7 +3266,7 @@ func (x *PipelineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineResponse.ProtoReflect.Descriptor instead.
 func (*PipelineResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{30}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PipelineResponse) GetResults() []*OperationResult {
@@ -3147,7 +3300,7 @@ type OperationResult struct {
 
 func (x *OperationResult) Reset() {
 	*x = OperationResult{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[31]
+	mi := &file_kindred_v1_kv_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3159,7 +3312,7 @@ func (x *OperationResult) String() string {
 func (*OperationResult) ProtoMessage() {}
 
 func (x *OperationResult) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[31]
+	mi := &file_kindred_v1_kv_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3172,7 +3325,7 @@ func (x *OperationResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationResult.ProtoReflect.Descriptor instead.
 func (*OperationResult) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{31}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *OperationResult) GetId() uint64 {
@@ -3313,7 +3466,7 @@ type GetWriteOutcomeRequest struct {
 
 func (x *GetWriteOutcomeRequest) Reset() {
 	*x = GetWriteOutcomeRequest{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[32]
+	mi := &file_kindred_v1_kv_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3325,7 +3478,7 @@ func (x *GetWriteOutcomeRequest) String() string {
 func (*GetWriteOutcomeRequest) ProtoMessage() {}
 
 func (x *GetWriteOutcomeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[32]
+	mi := &file_kindred_v1_kv_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3338,7 +3491,7 @@ func (x *GetWriteOutcomeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWriteOutcomeRequest.ProtoReflect.Descriptor instead.
 func (*GetWriteOutcomeRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{32}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GetWriteOutcomeRequest) GetKey() *Key {
@@ -3377,7 +3530,7 @@ type GetWriteOutcomeResponse struct {
 
 func (x *GetWriteOutcomeResponse) Reset() {
 	*x = GetWriteOutcomeResponse{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[33]
+	mi := &file_kindred_v1_kv_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3389,7 +3542,7 @@ func (x *GetWriteOutcomeResponse) String() string {
 func (*GetWriteOutcomeResponse) ProtoMessage() {}
 
 func (x *GetWriteOutcomeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[33]
+	mi := &file_kindred_v1_kv_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3402,7 +3555,7 @@ func (x *GetWriteOutcomeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWriteOutcomeResponse.ProtoReflect.Descriptor instead.
 func (*GetWriteOutcomeResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{33}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *GetWriteOutcomeResponse) GetOutcome() GetWriteOutcomeResponse_Outcome {
@@ -3440,24 +3593,28 @@ type ScanRequest struct {
 	// content and direction. Otherwise, the call fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty, which
 	// starts the scan from the beginning.
 	ResumeToken []byte `protobuf:"bytes,4,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
-	// The maximum number of rows to return. Default: 0, which means no limit.
+	// The maximum number of rows to return, which are the first ones in the scan's order. Default: 0, which means no limit.
 	Limit uint64 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Whether to scan in descending order. This requires a key group in `range.group`, because other keys are not
-	// ordered. Default: false.
+	// Whether to scan in descending order. Default: false.
 	Reverse bool `protobuf:"varint,7,opt,name=reverse,proto3" json:"reverse,omitempty"`
 	// Whether to return only the keys that have siblings. The scan still reads every key in the range, so it can send
 	// responses that have a resume token but no rows. A row with versions lists all siblings, even if
 	// `options.on_conflict` is `PICK_LATEST`. `CONTENT_GROUPS` is not allowed. Default: false.
 	ConflictsOnly *bool `protobuf:"varint,8,opt,name=conflicts_only,json=conflictsOnly,proto3,oneof" json:"conflicts_only,omitempty"`
 	// Whether to set `ScanRow.resume_token`, so that you can stop after any row. Default: false.
-	RowTokens     *bool `protobuf:"varint,9,opt,name=row_tokens,json=rowTokens,proto3,oneof" json:"row_tokens,omitempty"`
+	RowTokens *bool `protobuf:"varint,9,opt,name=row_tokens,json=rowTokens,proto3,oneof" json:"row_tokens,omitempty"`
+	// Lists one level of a tree. All keys that are the same up to the first delimiter after `range.prefix` form one
+	// folder, which is returned as a single row. A folder is listed only if it has a key with a value that the caller may
+	// read. In a scan of a whole bucket, each key group is a folder too. The delimiter is at most 16 bytes long, and can't
+	// be combined with `CONTENT_GROUPS` or `conflicts_only`. Default: empty, which lists every key.
+	Delimiter     []byte `protobuf:"bytes,10,opt,name=delimiter,proto3,oneof" json:"delimiter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[34]
+	mi := &file_kindred_v1_kv_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3469,7 +3626,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[34]
+	mi := &file_kindred_v1_kv_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3482,7 +3639,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{34}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ScanRequest) GetRange() *KeyRange {
@@ -3541,6 +3698,13 @@ func (x *ScanRequest) GetRowTokens() bool {
 	return false
 }
 
+func (x *ScanRequest) GetDelimiter() []byte {
+	if x != nil {
+		return x.Delimiter
+	}
+	return nil
+}
+
 // One page of a scan. The stream ends after a message that has `done` set, or after `ScanRequest.limit` rows. If the
 // stream ends earlier, with or without an error, the rows that you received are still valid, and you can continue from
 // the last resume token.
@@ -3562,7 +3726,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[35]
+	mi := &file_kindred_v1_kv_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3574,7 +3738,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[35]
+	mi := &file_kindred_v1_kv_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3587,7 +3751,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{35}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ScanResponse) GetRows() []*ScanRow {
@@ -3618,7 +3782,7 @@ func (x *ScanResponse) GetDone() bool {
 	return false
 }
 
-// One key that has a value. Scans skip deleted and expired keys.
+// One key that has a value, or one folder. Scans skip deleted and expired keys.
 type ScanRow struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The key.
@@ -3626,14 +3790,17 @@ type ScanRow struct {
 	// The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`.
 	Result *GetResponse `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
 	// A token for resuming the scan after this row. It is set only with `ScanRequest.row_tokens`.
-	ResumeToken   []byte `protobuf:"bytes,3,opt,name=resume_token,json=resumeToken,proto3,oneof" json:"resume_token,omitempty"`
+	ResumeToken []byte `protobuf:"bytes,3,opt,name=resume_token,json=resumeToken,proto3,oneof" json:"resume_token,omitempty"`
+	// Whether the row is a folder, which has no `result`. The key is then the folder's prefix, and ends with
+	// `ScanRequest.delimiter`. If the folder is a whole key group, `Key.group_key` is empty.
+	Folder        *bool `protobuf:"varint,4,opt,name=folder,proto3,oneof" json:"folder,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanRow) Reset() {
 	*x = ScanRow{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[36]
+	mi := &file_kindred_v1_kv_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3645,7 +3812,7 @@ func (x *ScanRow) String() string {
 func (*ScanRow) ProtoMessage() {}
 
 func (x *ScanRow) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[36]
+	mi := &file_kindred_v1_kv_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3658,7 +3825,7 @@ func (x *ScanRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRow.ProtoReflect.Descriptor instead.
 func (*ScanRow) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{36}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ScanRow) GetKey() *Key {
@@ -3682,6 +3849,13 @@ func (x *ScanRow) GetResumeToken() []byte {
 	return nil
 }
 
+func (x *ScanRow) GetFolder() bool {
+	if x != nil && x.Folder != nil {
+		return *x.Folder
+	}
+	return false
+}
+
 // The progress of a scan.
 type ScanProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3698,7 +3872,7 @@ type ScanProgress struct {
 
 func (x *ScanProgress) Reset() {
 	*x = ScanProgress{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[37]
+	mi := &file_kindred_v1_kv_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3710,7 +3884,7 @@ func (x *ScanProgress) String() string {
 func (*ScanProgress) ProtoMessage() {}
 
 func (x *ScanProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[37]
+	mi := &file_kindred_v1_kv_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3723,7 +3897,7 @@ func (x *ScanProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanProgress.ProtoReflect.Descriptor instead.
 func (*ScanProgress) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{37}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ScanProgress) GetFraction() float64 {
@@ -3768,7 +3942,7 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\vSTATE_FOUND\x10\x01\x12\x12\n" +
 	"\x0eSTATE_CONFLICT\x10\x02\x12\x10\n" +
 	"\fSTATE_ABSENT\x10\x03B\v\n" +
-	"\t_revision\"\x94\x06\n" +
+	"\t_revision\"\xd6\x06\n" +
 	"\n" +
 	"PutRequest\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x12'\n" +
@@ -3789,7 +3963,8 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"keepsLater\x88\x01\x01\x12 \n" +
 	"\twaiter_id\x18\r \x01(\tH\x05R\bwaiterId\x88\x01\x01\x12,\n" +
 	"\x0finherits_expiry\x18\x0e \x01(\bH\x06R\x0einheritsExpiry\x88\x01\x01\x123\n" +
-	"\x13prefers_default_ttl\x18\x0f \x01(\bH\aR\x11prefersDefaultTtl\x88\x01\x01B\v\n" +
+	"\x13prefers_default_ttl\x18\x0f \x01(\bH\aR\x11prefersDefaultTtl\x88\x01\x01\x12,\n" +
+	"\x0freturn_previous\x18\x10 \x01(\bH\bR\x0ereturnPrevious\x88\x01\x01B\v\n" +
 	"\tcausalityB\b\n" +
 	"\x06expiryB\f\n" +
 	"\n" +
@@ -3799,7 +3974,8 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\n" +
 	"_waiter_idB\x12\n" +
 	"\x10_inherits_expiryB\x16\n" +
-	"\x14_prefers_default_ttl\"j\n" +
+	"\x14_prefers_default_ttlB\x12\n" +
+	"\x10_return_previous\"j\n" +
 	"\x12WaitForLockRequest\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x12\x1b\n" +
 	"\twaiter_id\x18\x02 \x01(\tR\bwaiterId\x12\x14\n" +
@@ -3811,7 +3987,7 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\apresent\x18\x02 \x01(\bH\x00R\apresent\x12\x1c\n" +
 	"\brevision\x18\x03 \x01(\x04H\x00R\brevision\x12\x14\n" +
 	"\x04data\x18\x04 \x01(\fH\x00R\x04dataB\x06\n" +
-	"\x04test\"\xbd\x02\n" +
+	"\x04test\"\x84\x03\n" +
 	"\vPutResponse\x12\x1d\n" +
 	"\aapplied\x18\x01 \x01(\bH\x00R\aapplied\x88\x01\x01\x12\x18\n" +
 	"\acontext\x18\x02 \x01(\fR\acontext\x12!\n" +
@@ -3819,12 +3995,14 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\acurrent\x18\x04 \x01(\v2\x17.kindred.v1.GetResponseH\x01R\acurrent\x88\x01\x01\x12/\n" +
 	"\x06report\x18\x05 \x01(\v2\x17.kindred.v1.WriteReportR\x06report\x12#\n" +
 	"\rversions_held\x18\x06 \x01(\rR\fversionsHeld\x12\x1f\n" +
-	"\brevision\x18\a \x01(\x04H\x02R\brevision\x88\x01\x01B\n" +
+	"\brevision\x18\a \x01(\x04H\x02R\brevision\x88\x01\x01\x128\n" +
+	"\bprevious\x18\b \x01(\v2\x17.kindred.v1.GetResponseH\x03R\bprevious\x88\x01\x01B\n" +
 	"\n" +
 	"\b_appliedB\n" +
 	"\n" +
 	"\b_currentB\v\n" +
-	"\t_revision\"\xfc\x02\n" +
+	"\t_revisionB\v\n" +
+	"\t_previous\"\xe3\x03\n" +
 	"\rDeleteRequest\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x12\x1a\n" +
 	"\acontext\x18\x02 \x01(\fH\x00R\acontext\x12.\n" +
@@ -3833,12 +4011,16 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\aoptions\x18\x05 \x01(\v2\x18.kindred.v1.WriteOptionsR\aoptions\x12*\n" +
 	"\x0ereturn_current\x18\x06 \x01(\bH\x02R\rreturnCurrent\x88\x01\x01\x12$\n" +
 	"\vkeeps_later\x18\a \x01(\bH\x03R\n" +
-	"keepsLater\x88\x01\x01B\v\n" +
+	"keepsLater\x88\x01\x01\x12,\n" +
+	"\x0freturn_previous\x18\b \x01(\bH\x04R\x0ereturnPrevious\x88\x01\x01\x12\x19\n" +
+	"\x05purge\x18\t \x01(\bH\x05R\x05purge\x88\x01\x01B\v\n" +
 	"\tcausalityB\f\n" +
 	"\n" +
 	"_conditionB\x11\n" +
 	"\x0f_return_currentB\x0e\n" +
-	"\f_keeps_later\"\xc0\x02\n" +
+	"\f_keeps_laterB\x12\n" +
+	"\x10_return_previousB\b\n" +
+	"\x06_purge\"\xb2\x03\n" +
 	"\x0eDeleteResponse\x12\x1d\n" +
 	"\aapplied\x18\x01 \x01(\bH\x00R\aapplied\x88\x01\x01\x12\x18\n" +
 	"\acontext\x18\x02 \x01(\fR\acontext\x126\n" +
@@ -3846,12 +4028,17 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\x06report\x18\x04 \x01(\v2\x17.kindred.v1.WriteReportR\x06report\x12!\n" +
 	"\x03dot\x18\x05 \x01(\v2\x0f.kindred.v1.DotR\x03dot\x12#\n" +
 	"\rversions_held\x18\x06 \x01(\rR\fversionsHeld\x12\x1f\n" +
-	"\brevision\x18\a \x01(\x04H\x02R\brevision\x88\x01\x01B\n" +
+	"\brevision\x18\a \x01(\x04H\x02R\brevision\x88\x01\x01\x128\n" +
+	"\bprevious\x18\b \x01(\v2\x17.kindred.v1.GetResponseH\x03R\bprevious\x88\x01\x01\x12\x1d\n" +
+	"\aexisted\x18\t \x01(\bH\x04R\aexisted\x88\x01\x01B\n" +
 	"\n" +
 	"\b_appliedB\n" +
 	"\n" +
 	"\b_currentB\v\n" +
-	"\t_revision\"\x8f\x02\n" +
+	"\t_revisionB\v\n" +
+	"\t_previousB\n" +
+	"\n" +
+	"\b_existed\"\xc8\x02\n" +
 	"\fTouchRequest\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x12-\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationH\x00R\x03ttl\x12=\n" +
@@ -3859,12 +4046,17 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"expireTime\x12\x16\n" +
 	"\x05never\x18\x04 \x01(\bH\x00R\x05never\x12\x18\n" +
 	"\acontext\x18\x05 \x01(\fR\acontext\x122\n" +
-	"\aoptions\x18\x06 \x01(\v2\x18.kindred.v1.WriteOptionsR\aoptionsB\b\n" +
-	"\x06expiry\"t\n" +
+	"\aoptions\x18\x06 \x01(\v2\x18.kindred.v1.WriteOptionsR\aoptions\x12&\n" +
+	"\freturn_value\x18\a \x01(\bH\x01R\vreturnValue\x88\x01\x01B\b\n" +
+	"\x06expiryB\x0f\n" +
+	"\r_return_value\"\xb8\x01\n" +
 	"\rTouchResponse\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\bR\aapplied\x12\x18\n" +
 	"\acontext\x18\x02 \x01(\fR\acontext\x12/\n" +
-	"\x06report\x18\x03 \x01(\v2\x17.kindred.v1.WriteReportR\x06report\"\xdb\x01\n" +
+	"\x06report\x18\x03 \x01(\v2\x17.kindred.v1.WriteReportR\x06report\x126\n" +
+	"\acurrent\x18\x04 \x01(\v2\x17.kindred.v1.GetResponseH\x00R\acurrent\x88\x01\x01B\n" +
+	"\n" +
+	"\b_current\"\xdb\x01\n" +
 	"\rUpdateRequest\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x12,\n" +
 	"\achanges\x18\x02 \x03(\v2\x12.kindred.v1.ChangeR\achanges\x12\x18\n" +
@@ -3937,13 +4129,18 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\x12B\x020\x01R\x05value\"F\n" +
 	"\x05Lease\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\x9f\x01\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xcd\x01\n" +
 	"\x10TransactResponse\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\bR\aapplied\x12&\n" +
 	"\ffailed_check\x18\x02 \x01(\rH\x00R\vfailedCheck\x88\x01\x01\x12\x1c\n" +
 	"\trevisions\x18\x03 \x03(\x04R\trevisions\x12\x1a\n" +
-	"\breplayed\x18\x04 \x01(\bR\breplayedB\x0f\n" +
-	"\r_failed_check\"9\n" +
+	"\breplayed\x18\x04 \x01(\bR\breplayed\x12,\n" +
+	"\x06counts\x18\x05 \x03(\v2\x14.kindred.v1.NewCountR\x06countsB\x0f\n" +
+	"\r_failed_check\"T\n" +
+	"\bNewCount\x12\x1a\n" +
+	"\bmutation\x18\x01 \x01(\rR\bmutation\x12\x12\n" +
+	"\x04path\x18\x02 \x03(\tR\x04path\x12\x18\n" +
+	"\x05value\x18\x03 \x01(\x12B\x020\x01R\x05value\"9\n" +
 	"\x12TransactGetRequest\x12#\n" +
 	"\x04keys\x18\x01 \x03(\v2\x0f.kindred.v1.KeyR\x04keys\"H\n" +
 	"\x13TransactGetResponse\x121\n" +
@@ -3993,7 +4190,7 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\aOutcome\x12\x17\n" +
 	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fOUTCOME_APPLIED\x10\x01\x12\x14\n" +
-	"\x10OUTCOME_NOT_SEEN\x10\x02\"\x04\b\x03\x10\x03*\x0fOUTCOME_EXPIRED\"\xdf\x03\n" +
+	"\x10OUTCOME_NOT_SEEN\x10\x02\"\x04\b\x03\x10\x03*\x0fOUTCOME_EXPIRED\"\x90\x04\n" +
 	"\vScanRequest\x12*\n" +
 	"\x05range\x18\x01 \x01(\v2\x14.kindred.v1.KeyRangeR\x05range\x129\n" +
 	"\acontent\x18\x02 \x01(\x0e2\x1f.kindred.v1.ScanRequest.ContentR\acontent\x121\n" +
@@ -4003,7 +4200,9 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\areverse\x18\a \x01(\bR\areverse\x12*\n" +
 	"\x0econflicts_only\x18\b \x01(\bH\x00R\rconflictsOnly\x88\x01\x01\x12\"\n" +
 	"\n" +
-	"row_tokens\x18\t \x01(\bH\x01R\trowTokens\x88\x01\x01\"q\n" +
+	"row_tokens\x18\t \x01(\bH\x01R\trowTokens\x88\x01\x01\x12!\n" +
+	"\tdelimiter\x18\n" +
+	" \x01(\fH\x02R\tdelimiter\x88\x01\x01\"q\n" +
 	"\aContent\x12\x17\n" +
 	"\x13CONTENT_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fCONTENT_KEYS\x10\x01\x12\x14\n" +
@@ -4011,17 +4210,21 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\rCONTENT_COUNT\x10\x03\x12\x12\n" +
 	"\x0eCONTENT_GROUPS\x10\x04B\x11\n" +
 	"\x0f_conflicts_onlyB\r\n" +
-	"\v_row_tokens\"\xa4\x01\n" +
+	"\v_row_tokensB\f\n" +
+	"\n" +
+	"_delimiter\"\xa4\x01\n" +
 	"\fScanResponse\x12'\n" +
 	"\x04rows\x18\x01 \x03(\v2\x13.kindred.v1.ScanRowR\x04rows\x12!\n" +
 	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\x124\n" +
 	"\bprogress\x18\x03 \x01(\v2\x18.kindred.v1.ScanProgressR\bprogress\x12\x12\n" +
-	"\x04done\x18\x04 \x01(\bR\x04done\"\x96\x01\n" +
+	"\x04done\x18\x04 \x01(\bR\x04done\"\xbe\x01\n" +
 	"\aScanRow\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x12/\n" +
 	"\x06result\x18\x02 \x01(\v2\x17.kindred.v1.GetResponseR\x06result\x12&\n" +
-	"\fresume_token\x18\x03 \x01(\fH\x00R\vresumeToken\x88\x01\x01B\x0f\n" +
-	"\r_resume_token\"T\n" +
+	"\fresume_token\x18\x03 \x01(\fH\x00R\vresumeToken\x88\x01\x01\x12\x1b\n" +
+	"\x06folder\x18\x04 \x01(\bH\x01R\x06folder\x88\x01\x01B\x0f\n" +
+	"\r_resume_tokenB\t\n" +
+	"\a_folder\"T\n" +
 	"\fScanProgress\x12\x1a\n" +
 	"\bfraction\x18\x01 \x01(\x01R\bfraction\x12\x12\n" +
 	"\x04rows\x18\x02 \x01(\x04R\x04rows\x12\x14\n" +
@@ -4058,7 +4261,7 @@ func file_kindred_v1_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kindred_v1_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_kindred_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_kindred_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_kindred_v1_kv_proto_goTypes = []any{
 	(GetResponse_State)(0),               // 0: kindred.v1.GetResponse.State
 	(GetWriteOutcomeResponse_Outcome)(0), // 1: kindred.v1.GetWriteOutcomeResponse.Outcome
@@ -4089,155 +4292,160 @@ var file_kindred_v1_kv_proto_goTypes = []any{
 	(*CounterBound)(nil),                 // 26: kindred.v1.CounterBound
 	(*Lease)(nil),                        // 27: kindred.v1.Lease
 	(*TransactResponse)(nil),             // 28: kindred.v1.TransactResponse
-	(*TransactGetRequest)(nil),           // 29: kindred.v1.TransactGetRequest
-	(*TransactGetResponse)(nil),          // 30: kindred.v1.TransactGetResponse
-	(*PipelineRequest)(nil),              // 31: kindred.v1.PipelineRequest
-	(*Operation)(nil),                    // 32: kindred.v1.Operation
-	(*PipelineResponse)(nil),             // 33: kindred.v1.PipelineResponse
-	(*OperationResult)(nil),              // 34: kindred.v1.OperationResult
-	(*GetWriteOutcomeRequest)(nil),       // 35: kindred.v1.GetWriteOutcomeRequest
-	(*GetWriteOutcomeResponse)(nil),      // 36: kindred.v1.GetWriteOutcomeResponse
-	(*ScanRequest)(nil),                  // 37: kindred.v1.ScanRequest
-	(*ScanResponse)(nil),                 // 38: kindred.v1.ScanResponse
-	(*ScanRow)(nil),                      // 39: kindred.v1.ScanRow
-	(*ScanProgress)(nil),                 // 40: kindred.v1.ScanProgress
-	(*Key)(nil),                          // 41: kindred.v1.Key
-	(*ReadOptions)(nil),                  // 42: kindred.v1.ReadOptions
-	(*Version)(nil),                      // 43: kindred.v1.Version
-	(*ReadReport)(nil),                   // 44: kindred.v1.ReadReport
-	(*Value)(nil),                        // 45: kindred.v1.Value
-	(BlindWrite)(0),                      // 46: kindred.v1.BlindWrite
-	(*durationpb.Duration)(nil),          // 47: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),        // 48: google.protobuf.Timestamp
-	(*WriteOptions)(nil),                 // 49: kindred.v1.WriteOptions
-	(*Dot)(nil),                          // 50: kindred.v1.Dot
-	(*WriteReport)(nil),                  // 51: kindred.v1.WriteReport
-	(*MergedValue)(nil),                  // 52: kindred.v1.MergedValue
-	(*ItemStatus)(nil),                   // 53: kindred.v1.ItemStatus
-	(*KeyRange)(nil),                     // 54: kindred.v1.KeyRange
+	(*NewCount)(nil),                     // 29: kindred.v1.NewCount
+	(*TransactGetRequest)(nil),           // 30: kindred.v1.TransactGetRequest
+	(*TransactGetResponse)(nil),          // 31: kindred.v1.TransactGetResponse
+	(*PipelineRequest)(nil),              // 32: kindred.v1.PipelineRequest
+	(*Operation)(nil),                    // 33: kindred.v1.Operation
+	(*PipelineResponse)(nil),             // 34: kindred.v1.PipelineResponse
+	(*OperationResult)(nil),              // 35: kindred.v1.OperationResult
+	(*GetWriteOutcomeRequest)(nil),       // 36: kindred.v1.GetWriteOutcomeRequest
+	(*GetWriteOutcomeResponse)(nil),      // 37: kindred.v1.GetWriteOutcomeResponse
+	(*ScanRequest)(nil),                  // 38: kindred.v1.ScanRequest
+	(*ScanResponse)(nil),                 // 39: kindred.v1.ScanResponse
+	(*ScanRow)(nil),                      // 40: kindred.v1.ScanRow
+	(*ScanProgress)(nil),                 // 41: kindred.v1.ScanProgress
+	(*Key)(nil),                          // 42: kindred.v1.Key
+	(*ReadOptions)(nil),                  // 43: kindred.v1.ReadOptions
+	(*Version)(nil),                      // 44: kindred.v1.Version
+	(*ReadReport)(nil),                   // 45: kindred.v1.ReadReport
+	(*Value)(nil),                        // 46: kindred.v1.Value
+	(BlindWrite)(0),                      // 47: kindred.v1.BlindWrite
+	(*durationpb.Duration)(nil),          // 48: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),        // 49: google.protobuf.Timestamp
+	(*WriteOptions)(nil),                 // 50: kindred.v1.WriteOptions
+	(*Dot)(nil),                          // 51: kindred.v1.Dot
+	(*WriteReport)(nil),                  // 52: kindred.v1.WriteReport
+	(*MergedValue)(nil),                  // 53: kindred.v1.MergedValue
+	(*ItemStatus)(nil),                   // 54: kindred.v1.ItemStatus
+	(*KeyRange)(nil),                     // 55: kindred.v1.KeyRange
 }
 var file_kindred_v1_kv_proto_depIdxs = []int32{
-	41,  // 0: kindred.v1.GetRequest.key:type_name -> kindred.v1.Key
-	42,  // 1: kindred.v1.GetRequest.options:type_name -> kindred.v1.ReadOptions
+	42,  // 0: kindred.v1.GetRequest.key:type_name -> kindred.v1.Key
+	43,  // 1: kindred.v1.GetRequest.options:type_name -> kindred.v1.ReadOptions
 	0,   // 2: kindred.v1.GetResponse.state:type_name -> kindred.v1.GetResponse.State
-	43,  // 3: kindred.v1.GetResponse.versions:type_name -> kindred.v1.Version
-	44,  // 4: kindred.v1.GetResponse.report:type_name -> kindred.v1.ReadReport
-	41,  // 5: kindred.v1.PutRequest.key:type_name -> kindred.v1.Key
-	45,  // 6: kindred.v1.PutRequest.value:type_name -> kindred.v1.Value
-	46,  // 7: kindred.v1.PutRequest.blind:type_name -> kindred.v1.BlindWrite
+	44,  // 3: kindred.v1.GetResponse.versions:type_name -> kindred.v1.Version
+	45,  // 4: kindred.v1.GetResponse.report:type_name -> kindred.v1.ReadReport
+	42,  // 5: kindred.v1.PutRequest.key:type_name -> kindred.v1.Key
+	46,  // 6: kindred.v1.PutRequest.value:type_name -> kindred.v1.Value
+	47,  // 7: kindred.v1.PutRequest.blind:type_name -> kindred.v1.BlindWrite
 	8,   // 8: kindred.v1.PutRequest.condition:type_name -> kindred.v1.Condition
-	47,  // 9: kindred.v1.PutRequest.ttl:type_name -> google.protobuf.Duration
-	48,  // 10: kindred.v1.PutRequest.expire_time:type_name -> google.protobuf.Timestamp
-	49,  // 11: kindred.v1.PutRequest.options:type_name -> kindred.v1.WriteOptions
-	41,  // 12: kindred.v1.WaitForLockRequest.key:type_name -> kindred.v1.Key
-	50,  // 13: kindred.v1.PutResponse.dot:type_name -> kindred.v1.Dot
+	48,  // 9: kindred.v1.PutRequest.ttl:type_name -> google.protobuf.Duration
+	49,  // 10: kindred.v1.PutRequest.expire_time:type_name -> google.protobuf.Timestamp
+	50,  // 11: kindred.v1.PutRequest.options:type_name -> kindred.v1.WriteOptions
+	42,  // 12: kindred.v1.WaitForLockRequest.key:type_name -> kindred.v1.Key
+	51,  // 13: kindred.v1.PutResponse.dot:type_name -> kindred.v1.Dot
 	4,   // 14: kindred.v1.PutResponse.current:type_name -> kindred.v1.GetResponse
-	51,  // 15: kindred.v1.PutResponse.report:type_name -> kindred.v1.WriteReport
-	41,  // 16: kindred.v1.DeleteRequest.key:type_name -> kindred.v1.Key
-	46,  // 17: kindred.v1.DeleteRequest.blind:type_name -> kindred.v1.BlindWrite
-	8,   // 18: kindred.v1.DeleteRequest.condition:type_name -> kindred.v1.Condition
-	49,  // 19: kindred.v1.DeleteRequest.options:type_name -> kindred.v1.WriteOptions
-	4,   // 20: kindred.v1.DeleteResponse.current:type_name -> kindred.v1.GetResponse
-	51,  // 21: kindred.v1.DeleteResponse.report:type_name -> kindred.v1.WriteReport
-	50,  // 22: kindred.v1.DeleteResponse.dot:type_name -> kindred.v1.Dot
-	41,  // 23: kindred.v1.TouchRequest.key:type_name -> kindred.v1.Key
-	47,  // 24: kindred.v1.TouchRequest.ttl:type_name -> google.protobuf.Duration
-	48,  // 25: kindred.v1.TouchRequest.expire_time:type_name -> google.protobuf.Timestamp
-	49,  // 26: kindred.v1.TouchRequest.options:type_name -> kindred.v1.WriteOptions
-	51,  // 27: kindred.v1.TouchResponse.report:type_name -> kindred.v1.WriteReport
-	41,  // 28: kindred.v1.UpdateRequest.key:type_name -> kindred.v1.Key
-	15,  // 29: kindred.v1.UpdateRequest.changes:type_name -> kindred.v1.Change
-	47,  // 30: kindred.v1.UpdateRequest.ttl:type_name -> google.protobuf.Duration
-	49,  // 31: kindred.v1.UpdateRequest.options:type_name -> kindred.v1.WriteOptions
-	45,  // 32: kindred.v1.Change.assign:type_name -> kindred.v1.Value
-	17,  // 33: kindred.v1.Change.set:type_name -> kindred.v1.SetChange
-	17,  // 34: kindred.v1.Change.once_set:type_name -> kindred.v1.SetChange
-	16,  // 35: kindred.v1.Change.running_total:type_name -> kindred.v1.RunningTotal
-	52,  // 36: kindred.v1.UpdateResponse.value:type_name -> kindred.v1.MergedValue
-	51,  // 37: kindred.v1.UpdateResponse.report:type_name -> kindred.v1.WriteReport
-	50,  // 38: kindred.v1.UpdateResponse.dot:type_name -> kindred.v1.Dot
-	41,  // 39: kindred.v1.BatchGetRequest.keys:type_name -> kindred.v1.Key
-	42,  // 40: kindred.v1.BatchGetRequest.options:type_name -> kindred.v1.ReadOptions
-	53,  // 41: kindred.v1.BatchGetResponse.status:type_name -> kindred.v1.ItemStatus
-	4,   // 42: kindred.v1.BatchGetResponse.result:type_name -> kindred.v1.GetResponse
-	5,   // 43: kindred.v1.Mutation.put:type_name -> kindred.v1.PutRequest
-	10,  // 44: kindred.v1.Mutation.delete:type_name -> kindred.v1.DeleteRequest
-	14,  // 45: kindred.v1.Mutation.update:type_name -> kindred.v1.UpdateRequest
-	21,  // 46: kindred.v1.BatchWriteRequest.mutations:type_name -> kindred.v1.Mutation
-	49,  // 47: kindred.v1.BatchWriteRequest.options:type_name -> kindred.v1.WriteOptions
-	53,  // 48: kindred.v1.BatchWriteResponse.status:type_name -> kindred.v1.ItemStatus
-	9,   // 49: kindred.v1.BatchWriteResponse.put:type_name -> kindred.v1.PutResponse
-	11,  // 50: kindred.v1.BatchWriteResponse.delete:type_name -> kindred.v1.DeleteResponse
-	18,  // 51: kindred.v1.BatchWriteResponse.update:type_name -> kindred.v1.UpdateResponse
-	25,  // 52: kindred.v1.TransactRequest.checks:type_name -> kindred.v1.Check
-	21,  // 53: kindred.v1.TransactRequest.mutations:type_name -> kindred.v1.Mutation
-	49,  // 54: kindred.v1.TransactRequest.options:type_name -> kindred.v1.WriteOptions
-	27,  // 55: kindred.v1.TransactRequest.lease:type_name -> kindred.v1.Lease
-	41,  // 56: kindred.v1.Check.key:type_name -> kindred.v1.Key
-	8,   // 57: kindred.v1.Check.condition:type_name -> kindred.v1.Condition
-	26,  // 58: kindred.v1.Check.at_least:type_name -> kindred.v1.CounterBound
-	26,  // 59: kindred.v1.Check.at_most:type_name -> kindred.v1.CounterBound
-	41,  // 60: kindred.v1.Lease.key:type_name -> kindred.v1.Key
-	41,  // 61: kindred.v1.TransactGetRequest.keys:type_name -> kindred.v1.Key
-	4,   // 62: kindred.v1.TransactGetResponse.results:type_name -> kindred.v1.GetResponse
-	32,  // 63: kindred.v1.PipelineRequest.operations:type_name -> kindred.v1.Operation
-	3,   // 64: kindred.v1.Operation.get:type_name -> kindred.v1.GetRequest
-	5,   // 65: kindred.v1.Operation.put:type_name -> kindred.v1.PutRequest
-	10,  // 66: kindred.v1.Operation.delete:type_name -> kindred.v1.DeleteRequest
-	12,  // 67: kindred.v1.Operation.touch:type_name -> kindred.v1.TouchRequest
-	14,  // 68: kindred.v1.Operation.update:type_name -> kindred.v1.UpdateRequest
-	24,  // 69: kindred.v1.Operation.transact:type_name -> kindred.v1.TransactRequest
-	47,  // 70: kindred.v1.Operation.timeout:type_name -> google.protobuf.Duration
-	34,  // 71: kindred.v1.PipelineResponse.results:type_name -> kindred.v1.OperationResult
-	53,  // 72: kindred.v1.OperationResult.status:type_name -> kindred.v1.ItemStatus
-	4,   // 73: kindred.v1.OperationResult.get:type_name -> kindred.v1.GetResponse
-	9,   // 74: kindred.v1.OperationResult.put:type_name -> kindred.v1.PutResponse
-	11,  // 75: kindred.v1.OperationResult.delete:type_name -> kindred.v1.DeleteResponse
-	13,  // 76: kindred.v1.OperationResult.touch:type_name -> kindred.v1.TouchResponse
-	18,  // 77: kindred.v1.OperationResult.update:type_name -> kindred.v1.UpdateResponse
-	28,  // 78: kindred.v1.OperationResult.transact:type_name -> kindred.v1.TransactResponse
-	41,  // 79: kindred.v1.GetWriteOutcomeRequest.key:type_name -> kindred.v1.Key
-	42,  // 80: kindred.v1.GetWriteOutcomeRequest.options:type_name -> kindred.v1.ReadOptions
-	1,   // 81: kindred.v1.GetWriteOutcomeResponse.outcome:type_name -> kindred.v1.GetWriteOutcomeResponse.Outcome
-	50,  // 82: kindred.v1.GetWriteOutcomeResponse.dot:type_name -> kindred.v1.Dot
-	54,  // 83: kindred.v1.ScanRequest.range:type_name -> kindred.v1.KeyRange
-	2,   // 84: kindred.v1.ScanRequest.content:type_name -> kindred.v1.ScanRequest.Content
-	42,  // 85: kindred.v1.ScanRequest.options:type_name -> kindred.v1.ReadOptions
-	39,  // 86: kindred.v1.ScanResponse.rows:type_name -> kindred.v1.ScanRow
-	40,  // 87: kindred.v1.ScanResponse.progress:type_name -> kindred.v1.ScanProgress
-	41,  // 88: kindred.v1.ScanRow.key:type_name -> kindred.v1.Key
-	4,   // 89: kindred.v1.ScanRow.result:type_name -> kindred.v1.GetResponse
-	3,   // 90: kindred.v1.KeyValueService.Get:input_type -> kindred.v1.GetRequest
-	5,   // 91: kindred.v1.KeyValueService.Put:input_type -> kindred.v1.PutRequest
-	10,  // 92: kindred.v1.KeyValueService.Delete:input_type -> kindred.v1.DeleteRequest
-	12,  // 93: kindred.v1.KeyValueService.Touch:input_type -> kindred.v1.TouchRequest
-	14,  // 94: kindred.v1.KeyValueService.Update:input_type -> kindred.v1.UpdateRequest
-	19,  // 95: kindred.v1.KeyValueService.BatchGet:input_type -> kindred.v1.BatchGetRequest
-	22,  // 96: kindred.v1.KeyValueService.BatchWrite:input_type -> kindred.v1.BatchWriteRequest
-	31,  // 97: kindred.v1.KeyValueService.Pipeline:input_type -> kindred.v1.PipelineRequest
-	37,  // 98: kindred.v1.KeyValueService.Scan:input_type -> kindred.v1.ScanRequest
-	35,  // 99: kindred.v1.KeyValueService.GetWriteOutcome:input_type -> kindred.v1.GetWriteOutcomeRequest
-	24,  // 100: kindred.v1.KeyValueService.Transact:input_type -> kindred.v1.TransactRequest
-	29,  // 101: kindred.v1.KeyValueService.TransactGet:input_type -> kindred.v1.TransactGetRequest
-	6,   // 102: kindred.v1.KeyValueService.WaitForLock:input_type -> kindred.v1.WaitForLockRequest
-	4,   // 103: kindred.v1.KeyValueService.Get:output_type -> kindred.v1.GetResponse
-	9,   // 104: kindred.v1.KeyValueService.Put:output_type -> kindred.v1.PutResponse
-	11,  // 105: kindred.v1.KeyValueService.Delete:output_type -> kindred.v1.DeleteResponse
-	13,  // 106: kindred.v1.KeyValueService.Touch:output_type -> kindred.v1.TouchResponse
-	18,  // 107: kindred.v1.KeyValueService.Update:output_type -> kindred.v1.UpdateResponse
-	20,  // 108: kindred.v1.KeyValueService.BatchGet:output_type -> kindred.v1.BatchGetResponse
-	23,  // 109: kindred.v1.KeyValueService.BatchWrite:output_type -> kindred.v1.BatchWriteResponse
-	33,  // 110: kindred.v1.KeyValueService.Pipeline:output_type -> kindred.v1.PipelineResponse
-	38,  // 111: kindred.v1.KeyValueService.Scan:output_type -> kindred.v1.ScanResponse
-	36,  // 112: kindred.v1.KeyValueService.GetWriteOutcome:output_type -> kindred.v1.GetWriteOutcomeResponse
-	28,  // 113: kindred.v1.KeyValueService.Transact:output_type -> kindred.v1.TransactResponse
-	30,  // 114: kindred.v1.KeyValueService.TransactGet:output_type -> kindred.v1.TransactGetResponse
-	7,   // 115: kindred.v1.KeyValueService.WaitForLock:output_type -> kindred.v1.WaitForLockResponse
-	103, // [103:116] is the sub-list for method output_type
-	90,  // [90:103] is the sub-list for method input_type
-	90,  // [90:90] is the sub-list for extension type_name
-	90,  // [90:90] is the sub-list for extension extendee
-	0,   // [0:90] is the sub-list for field type_name
+	52,  // 15: kindred.v1.PutResponse.report:type_name -> kindred.v1.WriteReport
+	4,   // 16: kindred.v1.PutResponse.previous:type_name -> kindred.v1.GetResponse
+	42,  // 17: kindred.v1.DeleteRequest.key:type_name -> kindred.v1.Key
+	47,  // 18: kindred.v1.DeleteRequest.blind:type_name -> kindred.v1.BlindWrite
+	8,   // 19: kindred.v1.DeleteRequest.condition:type_name -> kindred.v1.Condition
+	50,  // 20: kindred.v1.DeleteRequest.options:type_name -> kindred.v1.WriteOptions
+	4,   // 21: kindred.v1.DeleteResponse.current:type_name -> kindred.v1.GetResponse
+	52,  // 22: kindred.v1.DeleteResponse.report:type_name -> kindred.v1.WriteReport
+	51,  // 23: kindred.v1.DeleteResponse.dot:type_name -> kindred.v1.Dot
+	4,   // 24: kindred.v1.DeleteResponse.previous:type_name -> kindred.v1.GetResponse
+	42,  // 25: kindred.v1.TouchRequest.key:type_name -> kindred.v1.Key
+	48,  // 26: kindred.v1.TouchRequest.ttl:type_name -> google.protobuf.Duration
+	49,  // 27: kindred.v1.TouchRequest.expire_time:type_name -> google.protobuf.Timestamp
+	50,  // 28: kindred.v1.TouchRequest.options:type_name -> kindred.v1.WriteOptions
+	52,  // 29: kindred.v1.TouchResponse.report:type_name -> kindred.v1.WriteReport
+	4,   // 30: kindred.v1.TouchResponse.current:type_name -> kindred.v1.GetResponse
+	42,  // 31: kindred.v1.UpdateRequest.key:type_name -> kindred.v1.Key
+	15,  // 32: kindred.v1.UpdateRequest.changes:type_name -> kindred.v1.Change
+	48,  // 33: kindred.v1.UpdateRequest.ttl:type_name -> google.protobuf.Duration
+	50,  // 34: kindred.v1.UpdateRequest.options:type_name -> kindred.v1.WriteOptions
+	46,  // 35: kindred.v1.Change.assign:type_name -> kindred.v1.Value
+	17,  // 36: kindred.v1.Change.set:type_name -> kindred.v1.SetChange
+	17,  // 37: kindred.v1.Change.once_set:type_name -> kindred.v1.SetChange
+	16,  // 38: kindred.v1.Change.running_total:type_name -> kindred.v1.RunningTotal
+	53,  // 39: kindred.v1.UpdateResponse.value:type_name -> kindred.v1.MergedValue
+	52,  // 40: kindred.v1.UpdateResponse.report:type_name -> kindred.v1.WriteReport
+	51,  // 41: kindred.v1.UpdateResponse.dot:type_name -> kindred.v1.Dot
+	42,  // 42: kindred.v1.BatchGetRequest.keys:type_name -> kindred.v1.Key
+	43,  // 43: kindred.v1.BatchGetRequest.options:type_name -> kindred.v1.ReadOptions
+	54,  // 44: kindred.v1.BatchGetResponse.status:type_name -> kindred.v1.ItemStatus
+	4,   // 45: kindred.v1.BatchGetResponse.result:type_name -> kindred.v1.GetResponse
+	5,   // 46: kindred.v1.Mutation.put:type_name -> kindred.v1.PutRequest
+	10,  // 47: kindred.v1.Mutation.delete:type_name -> kindred.v1.DeleteRequest
+	14,  // 48: kindred.v1.Mutation.update:type_name -> kindred.v1.UpdateRequest
+	21,  // 49: kindred.v1.BatchWriteRequest.mutations:type_name -> kindred.v1.Mutation
+	50,  // 50: kindred.v1.BatchWriteRequest.options:type_name -> kindred.v1.WriteOptions
+	54,  // 51: kindred.v1.BatchWriteResponse.status:type_name -> kindred.v1.ItemStatus
+	9,   // 52: kindred.v1.BatchWriteResponse.put:type_name -> kindred.v1.PutResponse
+	11,  // 53: kindred.v1.BatchWriteResponse.delete:type_name -> kindred.v1.DeleteResponse
+	18,  // 54: kindred.v1.BatchWriteResponse.update:type_name -> kindred.v1.UpdateResponse
+	25,  // 55: kindred.v1.TransactRequest.checks:type_name -> kindred.v1.Check
+	21,  // 56: kindred.v1.TransactRequest.mutations:type_name -> kindred.v1.Mutation
+	50,  // 57: kindred.v1.TransactRequest.options:type_name -> kindred.v1.WriteOptions
+	27,  // 58: kindred.v1.TransactRequest.lease:type_name -> kindred.v1.Lease
+	42,  // 59: kindred.v1.Check.key:type_name -> kindred.v1.Key
+	8,   // 60: kindred.v1.Check.condition:type_name -> kindred.v1.Condition
+	26,  // 61: kindred.v1.Check.at_least:type_name -> kindred.v1.CounterBound
+	26,  // 62: kindred.v1.Check.at_most:type_name -> kindred.v1.CounterBound
+	42,  // 63: kindred.v1.Lease.key:type_name -> kindred.v1.Key
+	29,  // 64: kindred.v1.TransactResponse.counts:type_name -> kindred.v1.NewCount
+	42,  // 65: kindred.v1.TransactGetRequest.keys:type_name -> kindred.v1.Key
+	4,   // 66: kindred.v1.TransactGetResponse.results:type_name -> kindred.v1.GetResponse
+	33,  // 67: kindred.v1.PipelineRequest.operations:type_name -> kindred.v1.Operation
+	3,   // 68: kindred.v1.Operation.get:type_name -> kindred.v1.GetRequest
+	5,   // 69: kindred.v1.Operation.put:type_name -> kindred.v1.PutRequest
+	10,  // 70: kindred.v1.Operation.delete:type_name -> kindred.v1.DeleteRequest
+	12,  // 71: kindred.v1.Operation.touch:type_name -> kindred.v1.TouchRequest
+	14,  // 72: kindred.v1.Operation.update:type_name -> kindred.v1.UpdateRequest
+	24,  // 73: kindred.v1.Operation.transact:type_name -> kindred.v1.TransactRequest
+	48,  // 74: kindred.v1.Operation.timeout:type_name -> google.protobuf.Duration
+	35,  // 75: kindred.v1.PipelineResponse.results:type_name -> kindred.v1.OperationResult
+	54,  // 76: kindred.v1.OperationResult.status:type_name -> kindred.v1.ItemStatus
+	4,   // 77: kindred.v1.OperationResult.get:type_name -> kindred.v1.GetResponse
+	9,   // 78: kindred.v1.OperationResult.put:type_name -> kindred.v1.PutResponse
+	11,  // 79: kindred.v1.OperationResult.delete:type_name -> kindred.v1.DeleteResponse
+	13,  // 80: kindred.v1.OperationResult.touch:type_name -> kindred.v1.TouchResponse
+	18,  // 81: kindred.v1.OperationResult.update:type_name -> kindred.v1.UpdateResponse
+	28,  // 82: kindred.v1.OperationResult.transact:type_name -> kindred.v1.TransactResponse
+	42,  // 83: kindred.v1.GetWriteOutcomeRequest.key:type_name -> kindred.v1.Key
+	43,  // 84: kindred.v1.GetWriteOutcomeRequest.options:type_name -> kindred.v1.ReadOptions
+	1,   // 85: kindred.v1.GetWriteOutcomeResponse.outcome:type_name -> kindred.v1.GetWriteOutcomeResponse.Outcome
+	51,  // 86: kindred.v1.GetWriteOutcomeResponse.dot:type_name -> kindred.v1.Dot
+	55,  // 87: kindred.v1.ScanRequest.range:type_name -> kindred.v1.KeyRange
+	2,   // 88: kindred.v1.ScanRequest.content:type_name -> kindred.v1.ScanRequest.Content
+	43,  // 89: kindred.v1.ScanRequest.options:type_name -> kindred.v1.ReadOptions
+	40,  // 90: kindred.v1.ScanResponse.rows:type_name -> kindred.v1.ScanRow
+	41,  // 91: kindred.v1.ScanResponse.progress:type_name -> kindred.v1.ScanProgress
+	42,  // 92: kindred.v1.ScanRow.key:type_name -> kindred.v1.Key
+	4,   // 93: kindred.v1.ScanRow.result:type_name -> kindred.v1.GetResponse
+	3,   // 94: kindred.v1.KeyValueService.Get:input_type -> kindred.v1.GetRequest
+	5,   // 95: kindred.v1.KeyValueService.Put:input_type -> kindred.v1.PutRequest
+	10,  // 96: kindred.v1.KeyValueService.Delete:input_type -> kindred.v1.DeleteRequest
+	12,  // 97: kindred.v1.KeyValueService.Touch:input_type -> kindred.v1.TouchRequest
+	14,  // 98: kindred.v1.KeyValueService.Update:input_type -> kindred.v1.UpdateRequest
+	19,  // 99: kindred.v1.KeyValueService.BatchGet:input_type -> kindred.v1.BatchGetRequest
+	22,  // 100: kindred.v1.KeyValueService.BatchWrite:input_type -> kindred.v1.BatchWriteRequest
+	32,  // 101: kindred.v1.KeyValueService.Pipeline:input_type -> kindred.v1.PipelineRequest
+	38,  // 102: kindred.v1.KeyValueService.Scan:input_type -> kindred.v1.ScanRequest
+	36,  // 103: kindred.v1.KeyValueService.GetWriteOutcome:input_type -> kindred.v1.GetWriteOutcomeRequest
+	24,  // 104: kindred.v1.KeyValueService.Transact:input_type -> kindred.v1.TransactRequest
+	30,  // 105: kindred.v1.KeyValueService.TransactGet:input_type -> kindred.v1.TransactGetRequest
+	6,   // 106: kindred.v1.KeyValueService.WaitForLock:input_type -> kindred.v1.WaitForLockRequest
+	4,   // 107: kindred.v1.KeyValueService.Get:output_type -> kindred.v1.GetResponse
+	9,   // 108: kindred.v1.KeyValueService.Put:output_type -> kindred.v1.PutResponse
+	11,  // 109: kindred.v1.KeyValueService.Delete:output_type -> kindred.v1.DeleteResponse
+	13,  // 110: kindred.v1.KeyValueService.Touch:output_type -> kindred.v1.TouchResponse
+	18,  // 111: kindred.v1.KeyValueService.Update:output_type -> kindred.v1.UpdateResponse
+	20,  // 112: kindred.v1.KeyValueService.BatchGet:output_type -> kindred.v1.BatchGetResponse
+	23,  // 113: kindred.v1.KeyValueService.BatchWrite:output_type -> kindred.v1.BatchWriteResponse
+	34,  // 114: kindred.v1.KeyValueService.Pipeline:output_type -> kindred.v1.PipelineResponse
+	39,  // 115: kindred.v1.KeyValueService.Scan:output_type -> kindred.v1.ScanResponse
+	37,  // 116: kindred.v1.KeyValueService.GetWriteOutcome:output_type -> kindred.v1.GetWriteOutcomeResponse
+	28,  // 117: kindred.v1.KeyValueService.Transact:output_type -> kindred.v1.TransactResponse
+	31,  // 118: kindred.v1.KeyValueService.TransactGet:output_type -> kindred.v1.TransactGetResponse
+	7,   // 119: kindred.v1.KeyValueService.WaitForLock:output_type -> kindred.v1.WaitForLockResponse
+	107, // [107:120] is the sub-list for method output_type
+	94,  // [94:107] is the sub-list for method input_type
+	94,  // [94:94] is the sub-list for extension type_name
+	94,  // [94:94] is the sub-list for extension extendee
+	0,   // [0:94] is the sub-list for field type_name
 }
 
 func init() { file_kindred_v1_kv_proto_init() }
@@ -4272,6 +4480,7 @@ func file_kindred_v1_kv_proto_init() {
 		(*TouchRequest_ExpireTime)(nil),
 		(*TouchRequest_Never)(nil),
 	}
+	file_kindred_v1_kv_proto_msgTypes[10].OneofWrappers = []any{}
 	file_kindred_v1_kv_proto_msgTypes[12].OneofWrappers = []any{
 		(*Change_Count)(nil),
 		(*Change_CountUp)(nil),
@@ -4301,7 +4510,7 @@ func file_kindred_v1_kv_proto_init() {
 		(*Check_AtMost)(nil),
 	}
 	file_kindred_v1_kv_proto_msgTypes[25].OneofWrappers = []any{}
-	file_kindred_v1_kv_proto_msgTypes[29].OneofWrappers = []any{
+	file_kindred_v1_kv_proto_msgTypes[30].OneofWrappers = []any{
 		(*Operation_Get)(nil),
 		(*Operation_Put)(nil),
 		(*Operation_Delete)(nil),
@@ -4309,7 +4518,7 @@ func file_kindred_v1_kv_proto_init() {
 		(*Operation_Update)(nil),
 		(*Operation_Transact)(nil),
 	}
-	file_kindred_v1_kv_proto_msgTypes[31].OneofWrappers = []any{
+	file_kindred_v1_kv_proto_msgTypes[32].OneofWrappers = []any{
 		(*OperationResult_Get)(nil),
 		(*OperationResult_Put)(nil),
 		(*OperationResult_Delete)(nil),
@@ -4317,15 +4526,15 @@ func file_kindred_v1_kv_proto_init() {
 		(*OperationResult_Update)(nil),
 		(*OperationResult_Transact)(nil),
 	}
-	file_kindred_v1_kv_proto_msgTypes[34].OneofWrappers = []any{}
-	file_kindred_v1_kv_proto_msgTypes[36].OneofWrappers = []any{}
+	file_kindred_v1_kv_proto_msgTypes[35].OneofWrappers = []any{}
+	file_kindred_v1_kv_proto_msgTypes[37].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kindred_v1_kv_proto_rawDesc), len(file_kindred_v1_kv_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   38,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -70,9 +70,9 @@ type KeyValueServiceClient interface {
 	// arrive together as a batch, and a client can have thousands in flight. Results arrive in any order. Use `id` to
 	// match results to operations.
 	Pipeline(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[PipelineRequest, PipelineResponse], error)
-	// Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
-	// key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
-	// a key that is written during the scan may or may not be included.
+	// Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys are
+	// returned in byte order. A scan of a whole bucket returns the ungrouped keys first, and then one key group after
+	// another. A scan is not a snapshot: a key that is written during the scan may or may not be included.
 	Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error)
 	// Checks whether the write with a given request ID was applied. Use it when the response to a write was lost.
 	GetWriteOutcome(ctx context.Context, in *GetWriteOutcomeRequest, opts ...grpc.CallOption) (*GetWriteOutcomeResponse, error)
@@ -299,9 +299,9 @@ type KeyValueServiceServer interface {
 	// arrive together as a batch, and a client can have thousands in flight. Results arrive in any order. Use `id` to
 	// match results to operations.
 	Pipeline(grpc.BidiStreamingServer[PipelineRequest, PipelineResponse]) error
-	// Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
-	// key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
-	// a key that is written during the scan may or may not be included.
+	// Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys are
+	// returned in byte order. A scan of a whole bucket returns the ungrouped keys first, and then one key group after
+	// another. A scan is not a snapshot: a key that is written during the scan may or may not be included.
 	Scan(*ScanRequest, grpc.ServerStreamingServer[ScanResponse]) error
 	// Checks whether the write with a given request ID was applied. Use it when the response to a write was lost.
 	GetWriteOutcome(context.Context, *GetWriteOutcomeRequest) (*GetWriteOutcomeResponse, error)

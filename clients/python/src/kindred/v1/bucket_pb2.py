@@ -26,7 +26,7 @@ from google.protobuf import duration_pb2 as google_dot_protobuf_dot_duration__pb
 from kindred.v1 import types_pb2 as kindred_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17kindred/v1/bucket.proto\x12\nkindred.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x16kindred/v1/types.proto\"\xa9\x07\n\x06\x42ucket\x12\x12\n\x04name\x18\x01 \x01(\tR\x04name\x12 \n\x0breplication\x18\x02 \x01(\rR\x0breplication\x12?\n\x0c\x64\x65\x66\x61ult_read\x18\x04 \x01(\x0e\x32\x1c.kindred.v1.ConsistencyLevelR\x0b\x64\x65\x66\x61ultRead\x12\x41\n\rdefault_write\x18\x05 \x01(\x0e\x32\x1c.kindred.v1.ConsistencyLevelR\x0c\x64\x65\x66\x61ultWrite\x12<\n\x0f\x64\x65\x66\x61ult_handoff\x18\x06 \x01(\x0e\x32\x13.kindred.v1.HandoffR\x0e\x64\x65\x66\x61ultHandoff\x12\x45\n\x12\x64\x65\x66\x61ult_durability\x18\x07 \x01(\x0e\x32\x16.kindred.v1.DurabilityR\x11\x64\x65\x66\x61ultDurability\x12\x43\n\x0f\x63onflict_policy\x18\x08 \x01(\x0e\x32\x1a.kindred.v1.ConflictPolicyR\x0e\x63onflictPolicy\x12\x46\n\x13\x64\x65\x66\x61ult_blind_write\x18\x0b \x01(\x0e\x32\x16.kindred.v1.BlindWriteR\x11\x64\x65\x66\x61ultBlindWrite\x12#\n\rwarn_siblings\x18\x0c \x01(\rR\x0cwarnSiblings\x12!\n\x0cmax_siblings\x18\r \x01(\rR\x0bmaxSiblings\x12:\n\x0b\x64\x65\x66\x61ult_ttl\x18\x0e \x01(\x0b\x32\x19.google.protobuf.DurationR\ndefaultTtl\x12&\n\x0fmax_value_bytes\x18\x11 \x01(\x04R\rmaxValueBytes\x12\x36\n\x06\x63opies\x18\x14 \x03(\x0b\x32\x1e.kindred.v1.Bucket.CopiesEntryR\x06\x63opies\x12#\n\rleader_region\x18\x15 \x01(\tR\x0cleaderRegion\x1a\x39\n\x0b\x43opiesEntry\x12\x10\n\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n\x05value\x18\x02 \x01(\rR\x05value:\x02\x38\x01J\x04\x08\x03\x10\x04J\x04\x08\t\x10\nJ\x04\x08\n\x10\x0bJ\x04\x08\x0f\x10\x10J\x04\x08\x10\x10\x11J\x04\x08\x12\x10\x13J\x04\x08\x13\x10\x14R\x0b\x64\x61tacentersR\x0emerge_functionR\nwrite_modeR\x12idempotency_windowR\x11tombstone_min_ageR\x05quotaR\x0estorage_engine\"&\n\x10GetBucketRequest\x12\x12\n\x04name\x18\x01 \x01(\tR\x04name\"u\n\x11GetBucketResponse\x12*\n\x06\x62ucket\x18\x01 \x01(\x0b\x32\x12.kindred.v1.BucketR\x06\x62ucket\x12$\n\x0bmax_members\x18\x02 \x01(\rH\x00R\nmaxMembers\x88\x01\x01\x42\x0e\n\x0c_max_members\"P\n\x12ListBucketsRequest\x12\x1b\n\tpage_size\x18\x01 \x01(\rR\x08pageSize\x12\x1d\n\npage_token\x18\x02 \x01(\tR\tpageToken\"k\n\x13ListBucketsResponse\x12,\n\x07\x62uckets\x18\x01 \x03(\x0b\x32\x12.kindred.v1.BucketR\x07\x62uckets\x12&\n\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken*\xb3\x01\n\x0e\x43onflictPolicy\x12\x1f\n\x1b\x43ONFLICT_POLICY_UNSPECIFIED\x10\x00\x12\x1c\n\x18\x43ONFLICT_POLICY_SIBLINGS\x10\x01\x12#\n\x1f\x43ONFLICT_POLICY_LAST_WRITE_WINS\x10\x02\x12 \n\x1c\x43ONFLICT_POLICY_LINEARIZABLE\x10\x04\"\x04\x08\x03\x10\x03*\x15\x43ONFLICT_POLICY_MERGE2\xa9\x01\n\rBucketService\x12H\n\tGetBucket\x12\x1c.kindred.v1.GetBucketRequest\x1a\x1d.kindred.v1.GetBucketResponse\x12N\n\x0bListBuckets\x12\x1e.kindred.v1.ListBucketsRequest\x1a\x1f.kindred.v1.ListBucketsResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17kindred/v1/bucket.proto\x12\nkindred.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x16kindred/v1/types.proto\"\x90\x08\n\x06\x42ucket\x12\x12\n\x04name\x18\x01 \x01(\tR\x04name\x12 \n\x0breplication\x18\x02 \x01(\rR\x0breplication\x12?\n\x0c\x64\x65\x66\x61ult_read\x18\x04 \x01(\x0e\x32\x1c.kindred.v1.ConsistencyLevelR\x0b\x64\x65\x66\x61ultRead\x12\x41\n\rdefault_write\x18\x05 \x01(\x0e\x32\x1c.kindred.v1.ConsistencyLevelR\x0c\x64\x65\x66\x61ultWrite\x12<\n\x0f\x64\x65\x66\x61ult_handoff\x18\x06 \x01(\x0e\x32\x13.kindred.v1.HandoffR\x0e\x64\x65\x66\x61ultHandoff\x12\x45\n\x12\x64\x65\x66\x61ult_durability\x18\x07 \x01(\x0e\x32\x16.kindred.v1.DurabilityR\x11\x64\x65\x66\x61ultDurability\x12\x43\n\x0f\x63onflict_policy\x18\x08 \x01(\x0e\x32\x1a.kindred.v1.ConflictPolicyR\x0e\x63onflictPolicy\x12\x46\n\x13\x64\x65\x66\x61ult_blind_write\x18\x0b \x01(\x0e\x32\x16.kindred.v1.BlindWriteR\x11\x64\x65\x66\x61ultBlindWrite\x12#\n\rwarn_siblings\x18\x0c \x01(\rR\x0cwarnSiblings\x12!\n\x0cmax_siblings\x18\r \x01(\rR\x0bmaxSiblings\x12:\n\x0b\x64\x65\x66\x61ult_ttl\x18\x0e \x01(\x0b\x32\x19.google.protobuf.DurationR\ndefaultTtl\x12&\n\x0fmax_value_bytes\x18\x11 \x01(\x04R\rmaxValueBytes\x12\x36\n\x06\x63opies\x18\x14 \x03(\x0b\x32\x1e.kindred.v1.Bucket.CopiesEntryR\x06\x63opies\x12#\n\rleader_region\x18\x15 \x01(\tR\x0cleaderRegion\x12\x1d\n\x07history\x18\x16 \x01(\rH\x00R\x07history\x88\x01\x01\x12:\n\x0bhistory_age\x18\x17 \x01(\x0b\x32\x19.google.protobuf.DurationR\nhistoryAge\x1a\x39\n\x0b\x43opiesEntry\x12\x10\n\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n\x05value\x18\x02 \x01(\rR\x05value:\x02\x38\x01\x42\n\n\x08_historyJ\x04\x08\x03\x10\x04J\x04\x08\t\x10\nJ\x04\x08\n\x10\x0bJ\x04\x08\x0f\x10\x10J\x04\x08\x10\x10\x11J\x04\x08\x12\x10\x13J\x04\x08\x13\x10\x14R\x0b\x64\x61tacentersR\x0emerge_functionR\nwrite_modeR\x12idempotency_windowR\x11tombstone_min_ageR\x05quotaR\x0estorage_engine\"&\n\x10GetBucketRequest\x12\x12\n\x04name\x18\x01 \x01(\tR\x04name\"u\n\x11GetBucketResponse\x12*\n\x06\x62ucket\x18\x01 \x01(\x0b\x32\x12.kindred.v1.BucketR\x06\x62ucket\x12$\n\x0bmax_members\x18\x02 \x01(\rH\x00R\nmaxMembers\x88\x01\x01\x42\x0e\n\x0c_max_members\"P\n\x12ListBucketsRequest\x12\x1b\n\tpage_size\x18\x01 \x01(\rR\x08pageSize\x12\x1d\n\npage_token\x18\x02 \x01(\tR\tpageToken\"k\n\x13ListBucketsResponse\x12,\n\x07\x62uckets\x18\x01 \x03(\x0b\x32\x12.kindred.v1.BucketR\x07\x62uckets\x12&\n\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken*\xb3\x01\n\x0e\x43onflictPolicy\x12\x1f\n\x1b\x43ONFLICT_POLICY_UNSPECIFIED\x10\x00\x12\x1c\n\x18\x43ONFLICT_POLICY_SIBLINGS\x10\x01\x12#\n\x1f\x43ONFLICT_POLICY_LAST_WRITE_WINS\x10\x02\x12 \n\x1c\x43ONFLICT_POLICY_LINEARIZABLE\x10\x04\"\x04\x08\x03\x10\x03*\x15\x43ONFLICT_POLICY_MERGE2\xa9\x01\n\rBucketService\x12H\n\tGetBucket\x12\x1c.kindred.v1.GetBucketRequest\x1a\x1d.kindred.v1.GetBucketResponse\x12N\n\x0bListBuckets\x12\x1e.kindred.v1.ListBucketsRequest\x1a\x1f.kindred.v1.ListBucketsResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,20 +35,20 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_BUCKET_COPIESENTRY']._loaded_options = None
   _globals['_BUCKET_COPIESENTRY']._serialized_options = b'8\001'
-  _globals['_CONFLICTPOLICY']._serialized_start=1386
-  _globals['_CONFLICTPOLICY']._serialized_end=1565
+  _globals['_CONFLICTPOLICY']._serialized_start=1489
+  _globals['_CONFLICTPOLICY']._serialized_end=1668
   _globals['_BUCKET']._serialized_start=96
-  _globals['_BUCKET']._serialized_end=1033
-  _globals['_BUCKET_COPIESENTRY']._serialized_start=831
-  _globals['_BUCKET_COPIESENTRY']._serialized_end=888
-  _globals['_GETBUCKETREQUEST']._serialized_start=1035
-  _globals['_GETBUCKETREQUEST']._serialized_end=1073
-  _globals['_GETBUCKETRESPONSE']._serialized_start=1075
-  _globals['_GETBUCKETRESPONSE']._serialized_end=1192
-  _globals['_LISTBUCKETSREQUEST']._serialized_start=1194
-  _globals['_LISTBUCKETSREQUEST']._serialized_end=1274
-  _globals['_LISTBUCKETSRESPONSE']._serialized_start=1276
-  _globals['_LISTBUCKETSRESPONSE']._serialized_end=1383
-  _globals['_BUCKETSERVICE']._serialized_start=1568
-  _globals['_BUCKETSERVICE']._serialized_end=1737
+  _globals['_BUCKET']._serialized_end=1136
+  _globals['_BUCKET_COPIESENTRY']._serialized_start=922
+  _globals['_BUCKET_COPIESENTRY']._serialized_end=979
+  _globals['_GETBUCKETREQUEST']._serialized_start=1138
+  _globals['_GETBUCKETREQUEST']._serialized_end=1176
+  _globals['_GETBUCKETRESPONSE']._serialized_start=1178
+  _globals['_GETBUCKETRESPONSE']._serialized_end=1295
+  _globals['_LISTBUCKETSREQUEST']._serialized_start=1297
+  _globals['_LISTBUCKETSREQUEST']._serialized_end=1377
+  _globals['_LISTBUCKETSRESPONSE']._serialized_start=1379
+  _globals['_LISTBUCKETSRESPONSE']._serialized_end=1486
+  _globals['_BUCKETSERVICE']._serialized_start=1671
+  _globals['_BUCKETSERVICE']._serialized_end=1840
 # @@protoc_insertion_point(module_scope)

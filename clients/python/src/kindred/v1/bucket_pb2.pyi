@@ -97,6 +97,8 @@ class Bucket(_message.Message):
     MAX_VALUE_BYTES_FIELD_NUMBER: _builtins.int
     COPIES_FIELD_NUMBER: _builtins.int
     LEADER_REGION_FIELD_NUMBER: _builtins.int
+    HISTORY_FIELD_NUMBER: _builtins.int
+    HISTORY_AGE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`."""
     replication: _builtins.int
@@ -129,6 +131,10 @@ class Bucket(_message.Message):
     """The region whose replicas normally lead the keys of a linearizable bucket. It is empty if the bucket isn't
     linearizable or the cluster has no regions.
     """
+    history: _builtins.int
+    """The number of writes that the history of each key keeps. Default: unset, which means that the bucket keeps no
+    history.
+    """
     @_builtins.property
     def default_ttl(self) -> _duration_pb2.Duration:
         """The TTL of values that are written without an expiration. Default: unset, which means that they never expire."""
@@ -138,6 +144,10 @@ class Bucket(_message.Message):
         """The number of replicas in each region that stores the bucket. The numbers add up to `replication`. The map is empty
         if the cluster has no regions.
         """
+
+    @_builtins.property
+    def history_age(self) -> _duration_pb2.Duration:
+        """How long the history keeps a write after it has been replaced. It is set only with `history`. Default: 7 days."""
 
     def __init__(
         self,
@@ -156,12 +166,16 @@ class Bucket(_message.Message):
         max_value_bytes: _builtins.int = ...,
         copies: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         leader_region: _builtins.str = ...,
+        history: _builtins.int | None = ...,
+        history_age: _duration_pb2.Duration | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["default_ttl", b"default_ttl"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_history", b"_history", "default_ttl", b"default_ttl", "history", b"history", "history_age", b"history_age"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["conflict_policy", b"conflict_policy", "copies", b"copies", "default_blind_write", b"default_blind_write", "default_durability", b"default_durability", "default_handoff", b"default_handoff", "default_read", b"default_read", "default_ttl", b"default_ttl", "default_write", b"default_write", "leader_region", b"leader_region", "max_siblings", b"max_siblings", "max_value_bytes", b"max_value_bytes", "name", b"name", "replication", b"replication", "warn_siblings", b"warn_siblings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_history", b"_history", "conflict_policy", b"conflict_policy", "copies", b"copies", "default_blind_write", b"default_blind_write", "default_durability", b"default_durability", "default_handoff", b"default_handoff", "default_read", b"default_read", "default_ttl", b"default_ttl", "default_write", b"default_write", "history", b"history", "history_age", b"history_age", "leader_region", b"leader_region", "max_siblings", b"max_siblings", "max_value_bytes", b"max_value_bytes", "name", b"name", "replication", b"replication", "warn_siblings", b"warn_siblings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__history: _TypeAlias = _typing.Literal["history"]  # noqa: Y015
+    _WhichOneofArgType__history: _TypeAlias = _typing.Literal["_history", b"_history"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__history) -> _WhichOneofReturnType__history | None: ...
 
 Global___Bucket: _TypeAlias = Bucket  # noqa: Y015
 

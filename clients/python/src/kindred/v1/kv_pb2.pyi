@@ -163,6 +163,7 @@ class PutRequest(_message.Message):
     WAITER_ID_FIELD_NUMBER: _builtins.int
     INHERITS_EXPIRY_FIELD_NUMBER: _builtins.int
     PREFERS_DEFAULT_TTL_FIELD_NUMBER: _builtins.int
+    RETURN_PREVIOUS_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
     """A context from an earlier response for this key, at most 64 KiB. The write replaces exactly the versions that the
     context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
@@ -209,6 +210,10 @@ class PutRequest(_message.Message):
     """Whether the bucket's default TTL, if it has one, overrides `expiry` and `inherits_expiry`. Together with those
     fields, it lets a read-modify-write restart the default TTL without ever removing an expiration time.
     Default: false.
+    """
+    return_previous: _builtins.bool
+    """Whether to return the state that the write replaces, in `PutResponse.previous`. This option requires permission to
+    read the key. Default: false.
     """
     @_builtins.property
     def key(self) -> _types_pb2.Key:
@@ -259,10 +264,11 @@ class PutRequest(_message.Message):
         waiter_id: _builtins.str | None = ...,
         inherits_expiry: _builtins.bool | None = ...,
         prefers_default_ttl: _builtins.bool | None = ...,
+        return_previous: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_inherits_expiry", b"_inherits_expiry", "_keeps_later", b"_keeps_later", "_prefers_default_ttl", b"_prefers_default_ttl", "_return_current", b"_return_current", "_waiter_id", b"_waiter_id", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "inherits_expiry", b"inherits_expiry", "keep_expiry", b"keep_expiry", "keeps_later", b"keeps_later", "key", b"key", "never", b"never", "options", b"options", "prefers_default_ttl", b"prefers_default_ttl", "return_current", b"return_current", "ttl", b"ttl", "value", b"value", "waiter_id", b"waiter_id"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_inherits_expiry", b"_inherits_expiry", "_keeps_later", b"_keeps_later", "_prefers_default_ttl", b"_prefers_default_ttl", "_return_current", b"_return_current", "_return_previous", b"_return_previous", "_waiter_id", b"_waiter_id", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "inherits_expiry", b"inherits_expiry", "keep_expiry", b"keep_expiry", "keeps_later", b"keeps_later", "key", b"key", "never", b"never", "options", b"options", "prefers_default_ttl", b"prefers_default_ttl", "return_current", b"return_current", "return_previous", b"return_previous", "ttl", b"ttl", "value", b"value", "waiter_id", b"waiter_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_inherits_expiry", b"_inherits_expiry", "_keeps_later", b"_keeps_later", "_prefers_default_ttl", b"_prefers_default_ttl", "_return_current", b"_return_current", "_waiter_id", b"_waiter_id", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "inherits_expiry", b"inherits_expiry", "keep_expiry", b"keep_expiry", "keeps_later", b"keeps_later", "key", b"key", "never", b"never", "options", b"options", "prefers_default_ttl", b"prefers_default_ttl", "return_current", b"return_current", "ttl", b"ttl", "value", b"value", "waiter_id", b"waiter_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_inherits_expiry", b"_inherits_expiry", "_keeps_later", b"_keeps_later", "_prefers_default_ttl", b"_prefers_default_ttl", "_return_current", b"_return_current", "_return_previous", b"_return_previous", "_waiter_id", b"_waiter_id", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "inherits_expiry", b"inherits_expiry", "keep_expiry", b"keep_expiry", "keeps_later", b"keeps_later", "key", b"key", "never", b"never", "options", b"options", "prefers_default_ttl", b"prefers_default_ttl", "return_current", b"return_current", "return_previous", b"return_previous", "ttl", b"ttl", "value", b"value", "waiter_id", b"waiter_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__condition: _TypeAlias = _typing.Literal["condition"]  # noqa: Y015
     _WhichOneofArgType__condition: _TypeAlias = _typing.Literal["_condition", b"_condition"]  # noqa: Y015
@@ -274,6 +280,8 @@ class PutRequest(_message.Message):
     _WhichOneofArgType__prefers_default_ttl: _TypeAlias = _typing.Literal["_prefers_default_ttl", b"_prefers_default_ttl"]  # noqa: Y015
     _WhichOneofReturnType__return_current: _TypeAlias = _typing.Literal["return_current"]  # noqa: Y015
     _WhichOneofArgType__return_current: _TypeAlias = _typing.Literal["_return_current", b"_return_current"]  # noqa: Y015
+    _WhichOneofReturnType__return_previous: _TypeAlias = _typing.Literal["return_previous"]  # noqa: Y015
+    _WhichOneofArgType__return_previous: _TypeAlias = _typing.Literal["_return_previous", b"_return_previous"]  # noqa: Y015
     _WhichOneofReturnType__waiter_id: _TypeAlias = _typing.Literal["waiter_id"]  # noqa: Y015
     _WhichOneofArgType__waiter_id: _TypeAlias = _typing.Literal["_waiter_id", b"_waiter_id"]  # noqa: Y015
     _WhichOneofReturnType_causality: _TypeAlias = _typing.Literal["context", "blind"]  # noqa: Y015
@@ -290,6 +298,8 @@ class PutRequest(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__prefers_default_ttl) -> _WhichOneofReturnType__prefers_default_ttl | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__return_current) -> _WhichOneofReturnType__return_current | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__return_previous) -> _WhichOneofReturnType__return_previous | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__waiter_id) -> _WhichOneofReturnType__waiter_id | None: ...
     @_typing.overload
@@ -413,6 +423,7 @@ class PutResponse(_message.Message):
     REPORT_FIELD_NUMBER: _builtins.int
     VERSIONS_HELD_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
+    PREVIOUS_FIELD_NUMBER: _builtins.int
     applied: _builtins.bool
     """Whether the value was stored. This field is set only in linearizable buckets. False means that the condition was
     not met and nothing was written.
@@ -447,6 +458,13 @@ class PutResponse(_message.Message):
     def report(self) -> _types_pb2.WriteReport:
         """The replication status of the write at the time of the response."""
 
+    @_builtins.property
+    def previous(self) -> Global___GetResponse:
+        """The state of the key just before this write, as `Get` returns it, but without a report. It is set if the write was
+        applied and `PutRequest.return_previous` is true. Outside of linearizable buckets, concurrent writes can return the
+        same state.
+        """
+
     def __init__(
         self,
         *,
@@ -457,21 +475,26 @@ class PutResponse(_message.Message):
         report: _types_pb2.WriteReport | None = ...,
         versions_held: _builtins.int = ...,
         revision: _builtins.int | None = ...,
+        previous: Global___GetResponse | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_applied", b"_applied", "_current", b"_current", "_revision", b"_revision", "applied", b"applied", "current", b"current", "dot", b"dot", "report", b"report", "revision", b"revision"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_applied", b"_applied", "_current", b"_current", "_previous", b"_previous", "_revision", b"_revision", "applied", b"applied", "current", b"current", "dot", b"dot", "previous", b"previous", "report", b"report", "revision", b"revision"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_applied", b"_applied", "_current", b"_current", "_revision", b"_revision", "applied", b"applied", "context", b"context", "current", b"current", "dot", b"dot", "report", b"report", "revision", b"revision", "versions_held", b"versions_held"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_applied", b"_applied", "_current", b"_current", "_previous", b"_previous", "_revision", b"_revision", "applied", b"applied", "context", b"context", "current", b"current", "dot", b"dot", "previous", b"previous", "report", b"report", "revision", b"revision", "versions_held", b"versions_held"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__applied: _TypeAlias = _typing.Literal["applied"]  # noqa: Y015
     _WhichOneofArgType__applied: _TypeAlias = _typing.Literal["_applied", b"_applied"]  # noqa: Y015
     _WhichOneofReturnType__current: _TypeAlias = _typing.Literal["current"]  # noqa: Y015
     _WhichOneofArgType__current: _TypeAlias = _typing.Literal["_current", b"_current"]  # noqa: Y015
+    _WhichOneofReturnType__previous: _TypeAlias = _typing.Literal["previous"]  # noqa: Y015
+    _WhichOneofArgType__previous: _TypeAlias = _typing.Literal["_previous", b"_previous"]  # noqa: Y015
     _WhichOneofReturnType__revision: _TypeAlias = _typing.Literal["revision"]  # noqa: Y015
     _WhichOneofArgType__revision: _TypeAlias = _typing.Literal["_revision", b"_revision"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__applied) -> _WhichOneofReturnType__applied | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__current) -> _WhichOneofReturnType__current | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__previous) -> _WhichOneofReturnType__previous | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__revision) -> _WhichOneofReturnType__revision | None: ...
 
@@ -493,6 +516,8 @@ class DeleteRequest(_message.Message):
     OPTIONS_FIELD_NUMBER: _builtins.int
     RETURN_CURRENT_FIELD_NUMBER: _builtins.int
     KEEPS_LATER_FIELD_NUMBER: _builtins.int
+    RETURN_PREVIOUS_FIELD_NUMBER: _builtins.int
+    PURGE_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
     """A context from an earlier response for this key, at most 64 KiB. The request deletes exactly the versions that
     the context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key,
@@ -512,6 +537,12 @@ class DeleteRequest(_message.Message):
     context. In other buckets, a deletion with a context always preserves later writes. With this option, a counter
     that has changed is kept without a `CONFLICT`. Default: false.
     """
+    return_previous: _builtins.bool
+    """Whether to return the state that the deletion replaces. See `PutRequest.return_previous`. In a linearizable bucket,
+    exactly one of several concurrent deletions gets the value.
+    """
+    purge: _builtins.bool
+    """Whether to also erase the key's history, for example because a secret was stored by mistake. Default: false."""
     @_builtins.property
     def key(self) -> _types_pb2.Key:
         """The key to delete. Required."""
@@ -534,17 +565,23 @@ class DeleteRequest(_message.Message):
         options: _types_pb2.WriteOptions | None = ...,
         return_current: _builtins.bool | None = ...,
         keeps_later: _builtins.bool | None = ...,
+        return_previous: _builtins.bool | None = ...,
+        purge: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_keeps_later", b"_keeps_later", "_return_current", b"_return_current", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "keeps_later", b"keeps_later", "key", b"key", "options", b"options", "return_current", b"return_current"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_keeps_later", b"_keeps_later", "_purge", b"_purge", "_return_current", b"_return_current", "_return_previous", b"_return_previous", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "keeps_later", b"keeps_later", "key", b"key", "options", b"options", "purge", b"purge", "return_current", b"return_current", "return_previous", b"return_previous"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_keeps_later", b"_keeps_later", "_return_current", b"_return_current", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "keeps_later", b"keeps_later", "key", b"key", "options", b"options", "return_current", b"return_current"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_condition", b"_condition", "_keeps_later", b"_keeps_later", "_purge", b"_purge", "_return_current", b"_return_current", "_return_previous", b"_return_previous", "blind", b"blind", "causality", b"causality", "condition", b"condition", "context", b"context", "keeps_later", b"keeps_later", "key", b"key", "options", b"options", "purge", b"purge", "return_current", b"return_current", "return_previous", b"return_previous"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__condition: _TypeAlias = _typing.Literal["condition"]  # noqa: Y015
     _WhichOneofArgType__condition: _TypeAlias = _typing.Literal["_condition", b"_condition"]  # noqa: Y015
     _WhichOneofReturnType__keeps_later: _TypeAlias = _typing.Literal["keeps_later"]  # noqa: Y015
     _WhichOneofArgType__keeps_later: _TypeAlias = _typing.Literal["_keeps_later", b"_keeps_later"]  # noqa: Y015
+    _WhichOneofReturnType__purge: _TypeAlias = _typing.Literal["purge"]  # noqa: Y015
+    _WhichOneofArgType__purge: _TypeAlias = _typing.Literal["_purge", b"_purge"]  # noqa: Y015
     _WhichOneofReturnType__return_current: _TypeAlias = _typing.Literal["return_current"]  # noqa: Y015
     _WhichOneofArgType__return_current: _TypeAlias = _typing.Literal["_return_current", b"_return_current"]  # noqa: Y015
+    _WhichOneofReturnType__return_previous: _TypeAlias = _typing.Literal["return_previous"]  # noqa: Y015
+    _WhichOneofArgType__return_previous: _TypeAlias = _typing.Literal["_return_previous", b"_return_previous"]  # noqa: Y015
     _WhichOneofReturnType_causality: _TypeAlias = _typing.Literal["context", "blind"]  # noqa: Y015
     _WhichOneofArgType_causality: _TypeAlias = _typing.Literal["causality", b"causality"]  # noqa: Y015
     @_typing.overload
@@ -552,7 +589,11 @@ class DeleteRequest(_message.Message):
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__keeps_later) -> _WhichOneofReturnType__keeps_later | None: ...
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__purge) -> _WhichOneofReturnType__purge | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__return_current) -> _WhichOneofReturnType__return_current | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__return_previous) -> _WhichOneofReturnType__return_previous | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType_causality) -> _WhichOneofReturnType_causality | None: ...
 
@@ -571,6 +612,8 @@ class DeleteResponse(_message.Message):
     DOT_FIELD_NUMBER: _builtins.int
     VERSIONS_HELD_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
+    PREVIOUS_FIELD_NUMBER: _builtins.int
+    EXISTED_FIELD_NUMBER: _builtins.int
     applied: _builtins.bool
     """Whether the deletion was applied. See `PutResponse.applied`."""
     context: _builtins.bytes
@@ -584,6 +627,10 @@ class DeleteResponse(_message.Message):
     """
     revision: _builtins.int
     """The revision of the key. See `PutResponse.revision`."""
+    existed: _builtins.bool
+    """Whether the key had a value just before this deletion. It is always set if `DeleteRequest.return_previous` is true.
+    Otherwise, it is unset if the deletion didn't read the key at its consistency level.
+    """
     @_builtins.property
     def current(self) -> Global___GetResponse:
         """The current state of the key. See `PutResponse.current`."""
@@ -596,6 +643,10 @@ class DeleteResponse(_message.Message):
     def dot(self) -> _types_pb2.Dot:
         """The dot of the deletion."""
 
+    @_builtins.property
+    def previous(self) -> Global___GetResponse:
+        """The state of the key just before this deletion. See `PutResponse.previous`."""
+
     def __init__(
         self,
         *,
@@ -606,21 +657,31 @@ class DeleteResponse(_message.Message):
         dot: _types_pb2.Dot | None = ...,
         versions_held: _builtins.int = ...,
         revision: _builtins.int | None = ...,
+        previous: Global___GetResponse | None = ...,
+        existed: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_applied", b"_applied", "_current", b"_current", "_revision", b"_revision", "applied", b"applied", "current", b"current", "dot", b"dot", "report", b"report", "revision", b"revision"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_applied", b"_applied", "_current", b"_current", "_existed", b"_existed", "_previous", b"_previous", "_revision", b"_revision", "applied", b"applied", "current", b"current", "dot", b"dot", "existed", b"existed", "previous", b"previous", "report", b"report", "revision", b"revision"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_applied", b"_applied", "_current", b"_current", "_revision", b"_revision", "applied", b"applied", "context", b"context", "current", b"current", "dot", b"dot", "report", b"report", "revision", b"revision", "versions_held", b"versions_held"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_applied", b"_applied", "_current", b"_current", "_existed", b"_existed", "_previous", b"_previous", "_revision", b"_revision", "applied", b"applied", "context", b"context", "current", b"current", "dot", b"dot", "existed", b"existed", "previous", b"previous", "report", b"report", "revision", b"revision", "versions_held", b"versions_held"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__applied: _TypeAlias = _typing.Literal["applied"]  # noqa: Y015
     _WhichOneofArgType__applied: _TypeAlias = _typing.Literal["_applied", b"_applied"]  # noqa: Y015
     _WhichOneofReturnType__current: _TypeAlias = _typing.Literal["current"]  # noqa: Y015
     _WhichOneofArgType__current: _TypeAlias = _typing.Literal["_current", b"_current"]  # noqa: Y015
+    _WhichOneofReturnType__existed: _TypeAlias = _typing.Literal["existed"]  # noqa: Y015
+    _WhichOneofArgType__existed: _TypeAlias = _typing.Literal["_existed", b"_existed"]  # noqa: Y015
+    _WhichOneofReturnType__previous: _TypeAlias = _typing.Literal["previous"]  # noqa: Y015
+    _WhichOneofArgType__previous: _TypeAlias = _typing.Literal["_previous", b"_previous"]  # noqa: Y015
     _WhichOneofReturnType__revision: _TypeAlias = _typing.Literal["revision"]  # noqa: Y015
     _WhichOneofArgType__revision: _TypeAlias = _typing.Literal["_revision", b"_revision"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__applied) -> _WhichOneofReturnType__applied | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__current) -> _WhichOneofReturnType__current | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__existed) -> _WhichOneofReturnType__existed | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__previous) -> _WhichOneofReturnType__previous | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__revision) -> _WhichOneofReturnType__revision | None: ...
 
@@ -641,12 +702,17 @@ class TouchRequest(_message.Message):
     NEVER_FIELD_NUMBER: _builtins.int
     CONTEXT_FIELD_NUMBER: _builtins.int
     OPTIONS_FIELD_NUMBER: _builtins.int
+    RETURN_VALUE_FIELD_NUMBER: _builtins.int
     never: _builtins.bool
     """Removes the expiration time. If you set this field, it must be true."""
     context: _builtins.bytes
     """A context from an earlier response for this key, at most 64 KiB. The touch applies only to a version that the
     context covers. If the key has siblings or has a version that the context doesn't cover, the call fails with
     `FAILED_PRECONDITION` (`CONFLICT`). Default: empty, in which case the touch applies to whichever version is stored.
+    """
+    return_value: _builtins.bool
+    """Whether to return the value, in `TouchResponse.current`. This option requires permission to read the key.
+    Default: false.
     """
     @_builtins.property
     def key(self) -> _types_pb2.Key:
@@ -677,13 +743,19 @@ class TouchRequest(_message.Message):
         never: _builtins.bool = ...,
         context: _builtins.bytes = ...,
         options: _types_pb2.WriteOptions | None = ...,
+        return_value: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["expire_time", b"expire_time", "expiry", b"expiry", "key", b"key", "never", b"never", "options", b"options", "ttl", b"ttl"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_return_value", b"_return_value", "expire_time", b"expire_time", "expiry", b"expiry", "key", b"key", "never", b"never", "options", b"options", "return_value", b"return_value", "ttl", b"ttl"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "key", b"key", "never", b"never", "options", b"options", "ttl", b"ttl"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_return_value", b"_return_value", "context", b"context", "expire_time", b"expire_time", "expiry", b"expiry", "key", b"key", "never", b"never", "options", b"options", "return_value", b"return_value", "ttl", b"ttl"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__return_value: _TypeAlias = _typing.Literal["return_value"]  # noqa: Y015
+    _WhichOneofArgType__return_value: _TypeAlias = _typing.Literal["_return_value", b"_return_value"]  # noqa: Y015
     _WhichOneofReturnType_expiry: _TypeAlias = _typing.Literal["ttl", "expire_time", "never"]  # noqa: Y015
     _WhichOneofArgType_expiry: _TypeAlias = _typing.Literal["expiry", b"expiry"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__return_value) -> _WhichOneofReturnType__return_value | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType_expiry) -> _WhichOneofReturnType_expiry | None: ...
 
 Global___TouchRequest: _TypeAlias = TouchRequest  # noqa: Y015
@@ -697,6 +769,7 @@ class TouchResponse(_message.Message):
     APPLIED_FIELD_NUMBER: _builtins.int
     CONTEXT_FIELD_NUMBER: _builtins.int
     REPORT_FIELD_NUMBER: _builtins.int
+    CURRENT_FIELD_NUMBER: _builtins.int
     applied: _builtins.bool
     """Whether the expiration time was changed. False means that the key was absent or deleted, or that its value expired
     before the touch took effect.
@@ -707,18 +780,27 @@ class TouchResponse(_message.Message):
     def report(self) -> _types_pb2.WriteReport:
         """The replication status of the write at the time of the response. It is unset if the touch was not applied."""
 
+    @_builtins.property
+    def current(self) -> Global___GetResponse:
+        """The state of the key after the touch, as `Get` returns it, but without a report. It is set if
+        `TouchRequest.return_value` is true.
+        """
+
     def __init__(
         self,
         *,
         applied: _builtins.bool = ...,
         context: _builtins.bytes = ...,
         report: _types_pb2.WriteReport | None = ...,
+        current: Global___GetResponse | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["report", b"report"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_current", b"_current", "current", b"current", "report", b"report"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied", b"applied", "context", b"context", "report", b"report"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_current", b"_current", "applied", b"applied", "context", b"context", "current", b"current", "report", b"report"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__current: _TypeAlias = _typing.Literal["current"]  # noqa: Y015
+    _WhichOneofArgType__current: _TypeAlias = _typing.Literal["_current", b"_current"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__current) -> _WhichOneofReturnType__current | None: ...
 
 Global___TouchResponse: _TypeAlias = TouchResponse  # noqa: Y015
 
@@ -1355,6 +1437,7 @@ class TransactResponse(_message.Message):
     FAILED_CHECK_FIELD_NUMBER: _builtins.int
     REVISIONS_FIELD_NUMBER: _builtins.int
     REPLAYED_FIELD_NUMBER: _builtins.int
+    COUNTS_FIELD_NUMBER: _builtins.int
     applied: _builtins.bool
     """Whether the mutations were applied. False means that a check failed or the lease has ended."""
     failed_check: _builtins.int
@@ -1369,6 +1452,12 @@ class TransactResponse(_message.Message):
         not applied or if `replayed` is true.
         """
 
+    @_builtins.property
+    def counts(self) -> _containers.RepeatedCompositeFieldContainer[Global___NewCount]:
+        """The new counts of the `count` counters that the mutations changed, in the order of the mutations. The list is empty
+        if the transaction was not applied. It leaves out the keys that the caller may not read.
+        """
+
     def __init__(
         self,
         *,
@@ -1376,16 +1465,49 @@ class TransactResponse(_message.Message):
         failed_check: _builtins.int | None = ...,
         revisions: _abc.Iterable[_builtins.int] | None = ...,
         replayed: _builtins.bool = ...,
+        counts: _abc.Iterable[Global___NewCount] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_failed_check", b"_failed_check", "failed_check", b"failed_check"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failed_check", b"_failed_check", "applied", b"applied", "failed_check", b"failed_check", "replayed", b"replayed", "revisions", b"revisions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failed_check", b"_failed_check", "applied", b"applied", "counts", b"counts", "failed_check", b"failed_check", "replayed", b"replayed", "revisions", b"revisions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__failed_check: _TypeAlias = _typing.Literal["failed_check"]  # noqa: Y015
     _WhichOneofArgType__failed_check: _TypeAlias = _typing.Literal["_failed_check", b"_failed_check"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__failed_check) -> _WhichOneofReturnType__failed_check | None: ...
 
 Global___TransactResponse: _TypeAlias = TransactResponse  # noqa: Y015
+
+@_typing.final
+class NewCount(_message.Message):
+    """The count of one counter after a transaction."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MUTATION_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
+    VALUE_FIELD_NUMBER: _builtins.int
+    mutation: _builtins.int
+    """The zero-based position of the update in `TransactRequest.mutations`."""
+    value: _builtins.int
+    """The count."""
+    @_builtins.property
+    def path(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The path of the counter, as in `Change.path`."""
+
+    def __init__(
+        self,
+        *,
+        mutation: _builtins.int = ...,
+        path: _abc.Iterable[_builtins.str] | None = ...,
+        value: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["mutation", b"mutation", "path", b"path", "value", b"value"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NewCount: _TypeAlias = NewCount  # noqa: Y015
 
 @_typing.final
 class TransactGetRequest(_message.Message):
@@ -1799,6 +1921,7 @@ class ScanRequest(_message.Message):
     REVERSE_FIELD_NUMBER: _builtins.int
     CONFLICTS_ONLY_FIELD_NUMBER: _builtins.int
     ROW_TOKENS_FIELD_NUMBER: _builtins.int
+    DELIMITER_FIELD_NUMBER: _builtins.int
     content: Global___ScanRequest.Content.ValueType
     """What to return for each key. Default: `CONTENT_KEYS`."""
     resume_token: _builtins.bytes
@@ -1807,11 +1930,9 @@ class ScanRequest(_message.Message):
     starts the scan from the beginning.
     """
     limit: _builtins.int
-    """The maximum number of rows to return. Default: 0, which means no limit."""
+    """The maximum number of rows to return, which are the first ones in the scan's order. Default: 0, which means no limit."""
     reverse: _builtins.bool
-    """Whether to scan in descending order. This requires a key group in `range.group`, because other keys are not
-    ordered. Default: false.
-    """
+    """Whether to scan in descending order. Default: false."""
     conflicts_only: _builtins.bool
     """Whether to return only the keys that have siblings. The scan still reads every key in the range, so it can send
     responses that have a resume token but no rows. A row with versions lists all siblings, even if
@@ -1819,6 +1940,12 @@ class ScanRequest(_message.Message):
     """
     row_tokens: _builtins.bool
     """Whether to set `ScanRow.resume_token`, so that you can stop after any row. Default: false."""
+    delimiter: _builtins.bytes
+    """Lists one level of a tree. All keys that are the same up to the first delimiter after `range.prefix` form one
+    folder, which is returned as a single row. A folder is listed only if it has a key with a value that the caller may
+    read. In a scan of a whole bucket, each key group is a folder too. The delimiter is at most 16 bytes long, and can't
+    be combined with `CONTENT_GROUPS` or `conflicts_only`. Default: empty, which lists every key.
+    """
     @_builtins.property
     def range(self) -> _types_pb2.KeyRange:
         """The keys to scan. Required."""
@@ -1840,17 +1967,22 @@ class ScanRequest(_message.Message):
         reverse: _builtins.bool = ...,
         conflicts_only: _builtins.bool | None = ...,
         row_tokens: _builtins.bool | None = ...,
+        delimiter: _builtins.bytes | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_conflicts_only", b"_conflicts_only", "_row_tokens", b"_row_tokens", "conflicts_only", b"conflicts_only", "options", b"options", "range", b"range", "row_tokens", b"row_tokens"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_conflicts_only", b"_conflicts_only", "_delimiter", b"_delimiter", "_row_tokens", b"_row_tokens", "conflicts_only", b"conflicts_only", "delimiter", b"delimiter", "options", b"options", "range", b"range", "row_tokens", b"row_tokens"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_conflicts_only", b"_conflicts_only", "_row_tokens", b"_row_tokens", "conflicts_only", b"conflicts_only", "content", b"content", "limit", b"limit", "options", b"options", "range", b"range", "resume_token", b"resume_token", "reverse", b"reverse", "row_tokens", b"row_tokens"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_conflicts_only", b"_conflicts_only", "_delimiter", b"_delimiter", "_row_tokens", b"_row_tokens", "conflicts_only", b"conflicts_only", "content", b"content", "delimiter", b"delimiter", "limit", b"limit", "options", b"options", "range", b"range", "resume_token", b"resume_token", "reverse", b"reverse", "row_tokens", b"row_tokens"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__conflicts_only: _TypeAlias = _typing.Literal["conflicts_only"]  # noqa: Y015
     _WhichOneofArgType__conflicts_only: _TypeAlias = _typing.Literal["_conflicts_only", b"_conflicts_only"]  # noqa: Y015
+    _WhichOneofReturnType__delimiter: _TypeAlias = _typing.Literal["delimiter"]  # noqa: Y015
+    _WhichOneofArgType__delimiter: _TypeAlias = _typing.Literal["_delimiter", b"_delimiter"]  # noqa: Y015
     _WhichOneofReturnType__row_tokens: _TypeAlias = _typing.Literal["row_tokens"]  # noqa: Y015
     _WhichOneofArgType__row_tokens: _TypeAlias = _typing.Literal["_row_tokens", b"_row_tokens"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__conflicts_only) -> _WhichOneofReturnType__conflicts_only | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__delimiter) -> _WhichOneofReturnType__delimiter | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__row_tokens) -> _WhichOneofReturnType__row_tokens | None: ...
 
@@ -1903,15 +2035,20 @@ Global___ScanResponse: _TypeAlias = ScanResponse  # noqa: Y015
 
 @_typing.final
 class ScanRow(_message.Message):
-    """One key that has a value. Scans skip deleted and expired keys."""
+    """One key that has a value, or one folder. Scans skip deleted and expired keys."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     KEY_FIELD_NUMBER: _builtins.int
     RESULT_FIELD_NUMBER: _builtins.int
     RESUME_TOKEN_FIELD_NUMBER: _builtins.int
+    FOLDER_FIELD_NUMBER: _builtins.int
     resume_token: _builtins.bytes
     """A token for resuming the scan after this row. It is set only with `ScanRequest.row_tokens`."""
+    folder: _builtins.bool
+    """Whether the row is a folder, which has no `result`. The key is then the folder's prefix, and ends with
+    `ScanRequest.delimiter`. If the folder is a whole key group, `Key.group_key` is empty.
+    """
     @_builtins.property
     def key(self) -> _types_pb2.Key:
         """The key."""
@@ -1926,13 +2063,19 @@ class ScanRow(_message.Message):
         key: _types_pb2.Key | None = ...,
         result: Global___GetResponse | None = ...,
         resume_token: _builtins.bytes | None = ...,
+        folder: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_resume_token", b"_resume_token", "key", b"key", "result", b"result", "resume_token", b"resume_token"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_folder", b"_folder", "_resume_token", b"_resume_token", "folder", b"folder", "key", b"key", "result", b"result", "resume_token", b"resume_token"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_resume_token", b"_resume_token", "key", b"key", "result", b"result", "resume_token", b"resume_token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_folder", b"_folder", "_resume_token", b"_resume_token", "folder", b"folder", "key", b"key", "result", b"result", "resume_token", b"resume_token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__folder: _TypeAlias = _typing.Literal["folder"]  # noqa: Y015
+    _WhichOneofArgType__folder: _TypeAlias = _typing.Literal["_folder", b"_folder"]  # noqa: Y015
     _WhichOneofReturnType__resume_token: _TypeAlias = _typing.Literal["resume_token"]  # noqa: Y015
     _WhichOneofArgType__resume_token: _TypeAlias = _typing.Literal["_resume_token", b"_resume_token"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__folder) -> _WhichOneofReturnType__folder | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__resume_token) -> _WhichOneofReturnType__resume_token | None: ...
 
 Global___ScanRow: _TypeAlias = ScanRow  # noqa: Y015

@@ -179,9 +179,9 @@ class KeyValueServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Scan(self, request, context):
-        """Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
-        key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
-        a key that is written during the scan may or may not be included.
+        """Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys are
+        returned in byte order. A scan of a whole bucket returns the ungrouped keys first, and then one key group after
+        another. A scan is not a snapshot: a key that is written during the scan may or may not be included.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -69,9 +69,9 @@ class KeyValueServiceStub:
     match results to operations.
     """
     Scan: _grpc.UnaryStreamMultiCallable[_kv_pb2.ScanRequest, _kv_pb2.ScanResponse]
-    """Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
-    key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
-    a key that is written during the scan may or may not be included.
+    """Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys are
+    returned in byte order. A scan of a whole bucket returns the ungrouped keys first, and then one key group after
+    another. A scan is not a snapshot: a key that is written during the scan may or may not be included.
     """
     GetWriteOutcome: _grpc.UnaryUnaryMultiCallable[_kv_pb2.GetWriteOutcomeRequest, _kv_pb2.GetWriteOutcomeResponse]
     """Checks whether the write with a given request ID was applied. Use it when the response to a write was lost."""
@@ -129,9 +129,9 @@ class KeyValueServiceAsyncStub(KeyValueServiceStub):
     match results to operations.
     """
     Scan: _aio.UnaryStreamMultiCallable[_kv_pb2.ScanRequest, _kv_pb2.ScanResponse]  # type: ignore[assignment]
-    """Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
-    key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
-    a key that is written during the scan may or may not be included.
+    """Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys are
+    returned in byte order. A scan of a whole bucket returns the ungrouped keys first, and then one key group after
+    another. A scan is not a snapshot: a key that is written during the scan may or may not be included.
     """
     GetWriteOutcome: _aio.UnaryUnaryMultiCallable[_kv_pb2.GetWriteOutcomeRequest, _kv_pb2.GetWriteOutcomeResponse]  # type: ignore[assignment]
     """Checks whether the write with a given request ID was applied. Use it when the response to a write was lost."""
@@ -231,9 +231,9 @@ class KeyValueServiceServicer:
         request: _kv_pb2.ScanRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_kv_pb2.ScanResponse], _abc.AsyncIterator[_kv_pb2.ScanResponse]]:
-        """Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
-        key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
-        a key that is written during the scan may or may not be included.
+        """Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys are
+        returned in byte order. A scan of a whole bucket returns the ungrouped keys first, and then one key group after
+        another. A scan is not a snapshot: a key that is written during the scan may or may not be included.
         """
 
     def GetWriteOutcome(
