@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import importlib
+import math
 import os
 import subprocess
 import sys
 import threading
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -16,8 +18,10 @@ import pytest
 from both_clients import MakeClient, awaited, finished
 from scripted_node import ScriptedNode
 
-from kindred import Absent, AsyncClient, Client, InvalidRequestError, KindredError, Tls
+from kindred import Absent, AsyncClient, Client, Context, InvalidRequestError, KindredError, Tls
 from kindred._address import parse_endpoints
+from kindred._lock import Holding, release
+from kindred.v1 import topology_pb2
 
 PEM = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
 
@@ -234,4 +238,42 @@ os._exit(0)
 def test_child_process_connects_or_names_the_fork(node: ScriptedNode, kind: str) -> None:
     command = [sys.executable, "-c", FORKING, kind, node.address]
     done = subprocess.run(command, capture_output=True, text=True, timeout=120)
-    assert done.stdout.split() == ["Absent", "Absent", "ForkError", "Absent", "ForkError"], done.stderr
+    assert done.stdout.split() == ["Absent", "Absent", "Absent", "Absent", "ForkError"], done.stderr
+
+
+PRELOADING = """
+import os, sys, kindred
+
+client = kindred.Client(sys.argv[1].split(","), region=sys.argv[2] or None, failover=sys.argv[3:], timeout=60)
+carts = client.bucket("carts")
+carts.get("ann")
+children = []
+for _ in range(3):
+    if (child := os.fork()) == 0:
+        assert carts.get("ann") is None
+        client.close()
+        sys.exit(0)
+    children.append(child)
+assert [os.waitpid(child, 0)[1] for child in children] == [0, 0, 0]
+assert carts.get("ann") is None
+"""
+
+
+@pytest.mark.parametrize("regions", [[""], ["eu", "us"]])
+def test_children_connect_although_the_parent_probes_an_endpoint_that_is_down(
+    node: ScriptedNode, regions: list[str]
+) -> None:
+    node.region_status = topology_pb2.RegionStatus(region="eu", ready=True)
+    with ScriptedNode() as stopped:
+        command = [sys.executable, "-c", PRELOADING, f"{stopped.address},{node.address}", *regions]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120)
+    assert done.returncode == 0, done.stderr
+
+
+def test_a_child_neither_holds_nor_releases_its_parents_lock(node: ScriptedNode) -> None:
+    with Client(node.address) as client:
+        holding = Holding(client._operations, "locks", "a", timedelta(60), Context(b"held"), 1, math.inf)
+        assert holding.held
+        holding.process += 1
+        client._connections.run(release(holding), None)
+    assert (holding.held, node.received) == (False, [])

@@ -164,6 +164,22 @@ def test_failure_of_a_whole_batch_reaches_its_reader_or_the_log(
     assert sum("INVALID_REQUEST" in message for message in caplog.messages) == 1
 
 
+async def test_closing_raises_the_failure_of_a_dropped_batch(
+    node: ScriptedNode, make_client: MakeClient
+) -> None:
+    node.script = [fail(grpc.StatusCode.INVALID_ARGUMENT, types_pb2.ERROR_REASON_INVALID_REQUEST)] * 2
+    client = make_client(node, timeout=60)
+    for _ in range(3):
+        client.batch_write([Put("carts", "ann", b"milk")])
+    with pytest.raises(kindred.KindredError, match=r"2 batches failed.*scripted failure"):
+        await awaited(client.close())
+
+
+def test_value_json_names_the_constructor() -> None:
+    with pytest.raises(TypeError, match="from_json"):
+        Value.json({"a": 1})  # type: ignore[arg-type]
+
+
 def test_deletion_waits_for_another_one_beyond_the_timeout() -> None:
     done = operation_pb2.LongRunning(state=operation_pb2.LongRunning.STATE_DONE, counters={"keys_deleted": 3})
     busy = rejected(kindred.Reason.OPERATION_RUNNING, code=grpc.StatusCode.FAILED_PRECONDITION)

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import inspect
-import os
 import sys
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Coroutine
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, closing, suppress
 from functools import partial
 from typing import Any, cast
 
 import grpc
 from grpc import aio
 
+from kindred import _fork
 from kindred._attempts import after_earlier_call
 from kindred._batch import Batch, BatchItem, R
 from kindred._batching import CALLS_MIN, UNSENT
@@ -29,6 +30,7 @@ from kindred._settings import Metadata
 from kindred._steps import Apply, Background, Call, Probe, Sleep, Step, Steps, T, Wait
 from kindred._streams import ResumedStream
 from kindred._trace import Trace, current_trace, with_trace
+from kindred._unread import UnreadFailures
 from kindred.errors import ClientClosedError, ForkError, KindredError
 from kindred.v1.topology_pb2 import ProbeRequest
 
@@ -110,16 +112,41 @@ class Connections:
         self._transport = transport
         self.trace_source = transport.trace_source
         self._closed = False
-        self._process: int | None = None
-        """The ID of the process that opened the channels."""
+        self._owner = _fork.Owner()
+        self._start_over()
+        endpoints.on_unreachable = self._watch
+        endpoints.verify = self._verify
+        endpoints.cluster.ask = self._ask
+        _fork.idlers.add(self)
+
+    def _start_over(self) -> None:
+        self._endpoints.forget_connections()
+        self.unread = UnreadFailures()
         self._loops: dict[asyncio.AbstractEventLoop, _LoopChannels] = {}
         self._closing: set[asyncio.Task[None]] = set()
         self._cleanups: set[asyncio.Task[None]] = set()
         self.unawaited: set[asyncio.Task[Any]] = set()
         """The batch writes that no caller is waiting for."""
-        endpoints.on_unreachable = self._watch
-        endpoints.verify = self._verify
-        endpoints.cluster.ask = self._ask
+
+    def before_fork(self) -> None:
+        """Drops the channels of the event loops that have ended, because they keep gRPC's poller running."""
+        if self._owner.has_forked or asyncio._get_running_loop() is not None:
+            return
+        if ended := [loop for loop in list(self._loops) if loop.is_closed()]:
+            with closing(asyncio.new_event_loop()) as closer:
+                while ended:
+                    closer.run_until_complete(self._loops.pop(ended.pop()).close())
+            gc.collect()
+
+    def _check_process(self) -> None:
+        if self._owner.has_forked:
+            self._owner.take_over(self, self._start_over)
+
+    def _begin(self) -> Trace:
+        """Prepares for an operation, and returns its trace context."""
+        with suppress(ForkError):  # The first call raises it again, and the operation then sets its outcome.
+            self._check_process()
+        return current_trace(self.trace_source) if self.trace_source else ()
 
     def metadata(self, endpoint: int) -> Metadata:
         """Returns the metadata for a new call, with the current access token."""
@@ -165,12 +192,17 @@ class Connections:
         self.unawaited.discard(write)
 
     async def close(self) -> None:
-        if self._process not in (None, os.getpid()):
+        try:
+            self._check_process()
+        except ForkError:
             return  # The channels belong to the parent process.
         loop = asyncio.get_running_loop()
         try:
             if writes := [write for write in self.unawaited | self._cleanups if write.get_loop() is loop]:
                 await asyncio.wait(writes)
+                # Once the event loop has released the tasks too, their unread results report their failures.
+                writes.clear()
+                await asyncio.sleep(0)
         finally:
             await self._close_channels()
 
@@ -186,7 +218,7 @@ class Connections:
 
     async def run(self, steps: Steps[T]) -> T:
         """Runs an operation to completion."""
-        trace = current_trace(self.trace_source) if self.trace_source else ()
+        trace = self._begin()
         reply: Any = None
         while True:
             try:
@@ -207,7 +239,7 @@ class Connections:
 
     async def run_batch(self, batch: Batch[R]) -> AsyncIterator[BatchItem[R]]:
         """Sends a batch, retrying items as needed, and yields the completed items after each RPC."""
-        trace = current_trace(self.trace_source) if self.trace_source else ()
+        trace = self._begin()
         for step in batch.wait_for_region():
             await self._execute(step)
         while batch.pending:
@@ -258,7 +290,7 @@ class Connections:
         stream._start()
         while not stream._over:
             failure = None
-            trace = current_trace(self.trace_source) if self.trace_source else ()
+            trace = self._begin()
             for step in stream._wait_for_region():
                 await self._execute(step)
             request = stream._begin(self._load)
@@ -409,17 +441,15 @@ class Connections:
         """Returns the channels of the running event loop."""
         if self._closed:
             raise ClientClosedError("client")
-        if self._process not in (None, os.getpid()):
-            raise ForkError
+        self._check_process()
         loop = asyncio.get_running_loop()
         channels = self._loops.get(loop)
         if channels is None:
-            self._process = os.getpid()
             for other in list(self._loops):
                 if other.is_closed() and (left := self._loops.pop(other, None)):
-                    closing = loop.create_task(left.close())
-                    self._closing.add(closing)
-                    closing.add_done_callback(self._closing.discard)
+                    task = loop.create_task(left.close())
+                    self._closing.add(task)
+                    task.add_done_callback(self._closing.discard)
             channels = self._loops[loop] = _LoopChannels(self._endpoints, self._transport)
         return channels
 

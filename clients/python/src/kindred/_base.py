@@ -55,7 +55,7 @@ class BaseClient(ABC):
 
     Wherever a method takes a bucket, you can pass ``"bucket/group"`` to address a key group.
 
-    The client connects at its first use, so you can create it at module level and fork afterward.
+    The client connects at its first use, and again in a forked child, so you can create it at module level.
 
     :param endpoints: a URL such as ``"kindred://a:7400,b:7400"`` (``kindreds://`` for TLS), or one or more
         ``"host:port"`` addresses. The client uses them in round-robin order, and skips a failed endpoint

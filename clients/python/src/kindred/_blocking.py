@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import math
-import os
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent import futures
 from contextlib import contextmanager, nullcontext, suppress
 from typing import Any, Protocol
@@ -28,6 +27,7 @@ from kindred._settings import Metadata
 from kindred._steps import Background, Call, Probe, Sleep, Step, Steps, T, Wait
 from kindred._streams import ResumedStream
 from kindred._trace import Trace, current_trace, with_trace
+from kindred._unread import UnreadFailures
 from kindred.errors import ClientClosedError, ForkError, KindredError
 from kindred.v1.topology_pb2 import ProbeRequest
 
@@ -83,17 +83,28 @@ class Cancellation:
 class Connections:
     """One channel per endpoint for unary calls and batches, and further channels for streams.
 
-    Nothing is opened before the first call, so a process can fork safely until then.
+    Nothing is opened before the first call. A forked child opens its own channels.
     """
 
     def __init__(self, endpoints: Endpoints, transport: Transport) -> None:
         self._endpoints = endpoints
         self._transport = transport
         self.trace_source = transport.trace_source
-        self._lock = threading.Lock()
         self._closed = False
-        self._process: int | None = None
-        """The ID of the process that opened the channels."""
+        self._owner = _fork.Owner()
+        self._start_over()
+        endpoints.on_unreachable = self._watch
+        endpoints.verify = self._verify
+        endpoints.cluster.ask = self._ask
+        _fork.idlers.add(self)
+
+    def _start_over(self) -> None:
+        endpoints, transport = self._endpoints, self._transport
+        endpoints.forget_connections()
+        self.unread = UnreadFailures()
+        self._lock = threading.Lock()
+        self._probes: set[_Cancellable] = set()
+        """The probes that wait for an endpoint to connect or to vote."""
         self._channels: dict[int, Channel] = {}
         self._batchers: dict[int, BlockingBatcher] = {}
         self._wakeups = Wakeups()
@@ -102,18 +113,26 @@ class Connections:
         self._watches: set[int] = set()
         self._monitor = BlockingMonitor(endpoints, self.methods, self._spare)
         self._monitor.close_channel = self._close_channel
-        endpoints.on_unreachable = self._watch
-        endpoints.verify = self._verify
-        endpoints.cluster.ask = self._ask
+
+    def before_fork(self) -> None:
+        if not self._owner.has_forked:
+            for probe in self._probes.copy():
+                probe.cancel()
 
     def metadata(self, endpoint: int) -> Metadata:
         """Returns the metadata for a new call, with the current access token."""
         return self._endpoints.with_identity(self._transport.metadata, endpoint)
 
     def check_process(self) -> None:
-        """Raises if the channels were opened before a fork."""
-        if self._process is not None and self._process != os.getpid():
-            raise ForkError
+        """Drops the parent's channels after a fork. Raises `ForkError` if gRPC hasn't survived it."""
+        if self._owner.has_forked:
+            self._owner.take_over(self, self._start_over)
+
+    def _begin(self) -> Trace:
+        """Prepares for an operation, and returns its trace context."""
+        with suppress(ForkError):  # The first call raises it again, and the operation then sets its outcome.
+            self.check_process()
+        return current_trace(self.trace_source) if self.trace_source else ()
 
     def methods(self, endpoint: int) -> dict[str, Any]:
         """Returns the stub methods of an endpoint, by name."""
@@ -147,7 +166,9 @@ class Connections:
                 channel.raw.close()
 
     def close(self) -> None:
-        if self._process not in (None, os.getpid()):
+        try:
+            self.check_process()
+        except ForkError:
             return  # The channels belong to the parent process.
         self._endpoints.regions.close()
         with self._lock:
@@ -162,7 +183,7 @@ class Connections:
 
     def run(self, steps: Steps[T], cancellation: Cancellation | None) -> T:
         """Runs an operation to completion."""
-        trace = current_trace(self.trace_source) if self.trace_source else ()
+        trace = self._begin()
         reply: Any = None
         while True:
             try:
@@ -202,7 +223,7 @@ class Connections:
 
     def run_batch(self, batch: Batch[R], cancellation: Cancellation | None) -> Iterator[BatchItem[R]]:
         """Sends a batch, retrying items as needed, and yields the completed items after each RPC."""
-        trace = current_trace(self.trace_source) if self.trace_source else ()
+        trace = self._begin()
         self.wait(batch.wait_for_region(), cancellation)
         while batch.pending:
             items, failure = self._call_batch(batch, trace, cancellation)
@@ -252,7 +273,7 @@ class Connections:
         stream._start()
         while not stream._over:
             failure = None
-            trace = current_trace(self.trace_source) if self.trace_source else ()
+            trace = self._begin()
             self.wait(stream._wait_for_region(), cancellation)
             request = stream._begin(self._streams.load)
             flight = Flight(stream._endpoint, is_stream=True, is_watch=stream._method == "Watch")
@@ -411,7 +432,6 @@ class Connections:
             channel = self._channels.get(endpoint)
             if channel is not None:
                 return channel
-            self._process = os.getpid()
             address = self._endpoints.addresses[endpoint]
             channel = self._transport.open(grpc, address)
             self._batchers[endpoint] = BlockingBatcher(channel.methods["Pipeline"], self._wakeups)
@@ -438,7 +458,12 @@ class Connections:
         except (KindredError, ValueError):
             vote(None)  # The client is closed or has forked, which the waiting call reports.
         else:
-            call.add_done_callback(lambda _: vote(vote_of(call.code(), call.trailing_metadata())))
+            self._follow(call, lambda: vote(vote_of(call.code(), call.trailing_metadata())))
+
+    def _follow(self, probe: Any, ended: Callable[[], None]) -> None:
+        self._probes.add(probe)
+        probe.add_done_callback(self._probes.discard)
+        probe.add_done_callback(lambda _: ended())
 
     def _verify(self, endpoint: int) -> None:
         try:
@@ -465,7 +490,7 @@ class Connections:
             except ValueError as error:
                 self._when_closed(error)
             else:
-                call.add_done_callback(lambda _: ended(call.code(), waits))
+                self._follow(call, lambda: ended(call.code(), waits))
 
         def ended(code: grpc.StatusCode, waited: bool) -> None:
             if code is grpc.StatusCode.UNAVAILABLE and not waited:

@@ -82,6 +82,10 @@ class ClusterChoice:
         problem = self._tie or (_UNDECIDED if self._in_doubt and not self.header else "")
         return Failure(grpc.StatusCode.UNAVAILABLE, problem, sent=False) if problem else None
 
+    def forget_survey(self) -> None:
+        """Lets a forked child start its own survey, because the parent's probes never end there."""
+        self._survey = None
+
     def discovered(self) -> None:
         """A client with one endpoint needs surveys only once it has discovered other members."""
         if self._due_at == math.inf:

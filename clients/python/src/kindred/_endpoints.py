@@ -71,6 +71,15 @@ class Endpoints:
         self.departed: dict[int, float] = {}
         """The discovered endpoints that no placement table lists anymore, with the time that each left."""
 
+    def forget_connections(self) -> None:
+        """Drops what the parent of a forked process knew about its own connections and calls."""
+        self._states = [Reachability.CONNECTING for _ in self.addresses]
+        self.health = [EndpointHealth() for _ in self.addresses]
+        self.clock = ClusterClock()
+        self.in_flight = []
+        self.reported = {}
+        self.cluster.forget_survey()
+
     def expect(self, nodes: Iterable[PlacementNode]) -> None:
         """Records the identities of discovered nodes. Call it before adding their addresses."""
         listed = self.addresses[: self.configured]

@@ -1,7 +1,8 @@
-"""Turns a fork that gRPC can't survive into an error instead of a segmentation fault.
+"""Keeps gRPC usable in a forked child, or raises an error there instead of a segmentation fault.
 
 gRPC prepares itself for a fork only if no other thread is inside it. Otherwise, even a new channel can crash
 the child process. gRPC doesn't report which case occurred, so this module looks at the threads itself.
+Before a fork, it ends the clients' own background work.
 """
 
 from __future__ import annotations
@@ -11,18 +12,51 @@ import sys
 import threading
 import time
 import traceback
+import weakref
 from collections.abc import Callable
+from typing import Any, Protocol
 
 from kindred.errors import ForkError
 
 # How long a fork waits for probes and other background work to end.
 _IDLE_WITHIN_S = 0.5
 
+
+class _Idler(Protocol):
+    def before_fork(self) -> None:
+        """Ends the work that keeps gRPC busy although no caller is waiting for it."""
+
+
+idlers: weakref.WeakSet[_Idler] = weakref.WeakSet()
 _used = False
 _busy_at_fork = False
 _unusable = False
 _background: dict[object, Callable[[], None]] = {}
 """For each of the client's background threads, a function that asks the thread to end soon."""
+_inherited: list[object] = []
+"""The parent's connections. A child must never finalize them, because the parent may still use them."""
+_locks: dict[int, threading.Lock] = {}
+"""A lock for each process, because a child inherits a lock in whichever state it was."""
+
+
+class Owner:
+    """Notices a fork by the process ID, because a server that forks in C may not run Python's hooks."""
+
+    def __init__(self) -> None:
+        self._process = os.getpid()
+
+    @property
+    def has_forked(self) -> bool:
+        return self._process != os.getpid()
+
+    def take_over(self, holder: Any, start_over: Callable[[], None]) -> None:
+        """Calls `start_over` once in a child, and keeps the old attributes of `holder` alive."""
+        before_connecting()
+        with _locks.setdefault(os.getpid(), threading.Lock()):
+            if self.has_forked:
+                _inherited.append(vars(holder).copy())
+                start_over()
+                self._process = os.getpid()
 
 
 def before_connecting() -> None:
@@ -69,10 +103,11 @@ def _is_busy() -> bool:
 
 def _before_fork() -> None:
     global _busy_at_fork
-    for hurry in _background.copy().values():
-        hurry()
     deadline = time.monotonic() + _IDLE_WITHIN_S
     while (_busy_at_fork := _used and _is_busy()) and time.monotonic() < deadline:
+        # Background work can start more of it, so ask again in every round.
+        for hurry in [*_background.copy().values(), *(idler.before_fork for idler in list(idlers))]:
+            hurry()
         time.sleep(0.01)
 
 

@@ -63,10 +63,12 @@ class Holding:
     released: bool = False
     attached: set[bytes] = field(default_factory=set)
     """The serialized keys that may be attached to the lock."""
+    process: int = field(default_factory=os.getpid)
+    """A forked child inherits the object, but the lock stays with the parent."""
 
     @property
     def held(self) -> bool:
-        return not self.released and self.operations.clock() < self.until
+        return not self.released and self.process == os.getpid() and self.operations.clock() < self.until
 
     def lease_for(self, mutations: Iterable[kv_pb2.Mutation]) -> kv_pb2.Lease:
         """Returns the lease for a transaction, and remembers the keys that the transaction attaches."""
@@ -318,6 +320,8 @@ def keep(holding: Holding) -> Steps[None]:
 
 def release(holding: Holding) -> Steps[None]:
     """Releases the lock if this process still holds it."""
+    if holding.process != os.getpid():
+        return
     try:
         yield from holding.operations.delete(
             holding.bucket, holding.name, context=holding.context, write=EXACT

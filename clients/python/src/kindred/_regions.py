@@ -50,7 +50,9 @@ class Regions:
         """The configured regions that the client hasn't warned about."""
         self._lock = threading.Lock()
         self._closed = threading.Event()
+        self._pause: Callable[[], None] = lambda: None
         self._start: Callable[[], object] | None = None
+        """Starts the probes. It is None while they run, and once they have no more work."""
 
     def restrict(
         self,
@@ -82,12 +84,23 @@ class Regions:
         def start() -> None:
             listed = self._endpoints.addresses[: self._endpoints.configured]
             channels = {address: transport.open(grpc, address) for address in listed}
-            _fork.start_thread(lambda: self._monitor(policy, channels, transport, notify))
+            paused = threading.Event()
+            self._pause = paused.set
+
+            def run() -> None:
+                self._monitor(policy, channels, transport, notify, paused)
+                if paused.is_set():
+                    # gRPC must be idle during a fork. Each process resumes the probes at its next call.
+                    with self._lock:
+                        self._start = start
+
+            _fork.start_thread(run, paused.set)
 
         self._start = start
 
     def close(self) -> None:
         self._closed.set()
+        self._pause()
 
     def allows(self, endpoint: int) -> bool:
         """Returns False if the client is using a cluster or a region that the endpoint isn't in."""
@@ -175,11 +188,14 @@ class Regions:
         channels: dict[str, Channel],
         transport: Transport,
         notify: Callable[[str, str], object] | None,
+        paused: threading.Event,
     ) -> None:
         # Without failover, only the regions matter, and a node's region never changes.
         while due := [each for each in channels if policy.regions[1:] or not self._region_of.get(each)]:
             try:
-                nodes = self._probe({address: channels[address] for address in due}, transport)
+                nodes = self._probe({address: channels[address] for address in due}, transport, paused)
+                if paused.is_set():
+                    break
                 with self._lock:
                     before = policy.region
                     policy.observe(time.monotonic(), nodes)
@@ -191,20 +207,21 @@ class Regions:
             except Exception:
                 # The program's token function or callback has raised. Failover must keep working.
                 log.exception("Checking the regions of a Kindred cluster failed")
-            if self._closed.wait(_PROBE_INTERVAL_S) or not self.users:
+            if paused.wait(_PROBE_INTERVAL_S) or self._closed.is_set() or not self.users:
                 break
         for channel in channels.values():
             channel.raw.close()
 
-    def _probe(self, channels: dict[str, Channel], transport: Transport) -> list[NodeHealth]:
+    def _probe(
+        self, channels: dict[str, Channel], transport: Transport, paused: threading.Event
+    ) -> list[NodeHealth]:
         request, metadata = GetTopologyRequest(), transport.metadata
         calls = {
             address: channel.methods["GetTopology"].future(request, _PROBE_TIMEOUT_S, metadata)
             for address, channel in channels.items()
         }
         nodes = []
-        while calls:
-            time.sleep(_POLL_S)
+        while calls and not paused.wait(_POLL_S):
             for address in [each for each, call in calls.items() if call.done()]:
                 call = calls.pop(address)
                 nodes.append(

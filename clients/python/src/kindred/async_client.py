@@ -82,9 +82,11 @@ class AsyncClient(BaseClient):
     async def close(self) -> None:
         """Waits for any batch writes that you haven't awaited, and then closes all connections.
 
-        Other in-flight operations fail with CANCELLED.
+        Other in-flight operations fail with CANCELLED. It then raises the failure of any `batch_write` whose
+        results you have dropped without reading them.
         """
         await self._connections.close()
+        self._connections.unread.raise_first()
 
     async def __aenter__(self) -> Self:
         return self
@@ -92,7 +94,8 @@ class AsyncClient(BaseClient):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self.close()
+        # An unread failure has been logged, and must not hide the exception that ends the block.
+        await (self.close() if error is None else self._connections.close())
 
     # ---- Buckets --------------------------------------------------------------------------
 

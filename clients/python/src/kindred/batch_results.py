@@ -10,7 +10,7 @@ from typing import Any
 
 from kindred._asyncio import Connections
 from kindred._batch import Batch, BatchItem
-from kindred._channels import log
+from kindred._unread import UnreadFailures
 from kindred.errors import BatchError, KindredError
 from kindred.values import PutResult
 
@@ -21,11 +21,17 @@ _in_flight: set[asyncio.Task[BatchResults]] = set()
 class BatchResults(Iterator[BatchItem[PutResult]]):
     """The results of a finished batch. Call `results`, or iterate to handle each item's failure yourself.
 
-    Both raise the error of a batch that failed as a whole. If you do neither, any failures are logged to the
-    ``kindred`` logger.
+    Both raise the error of a batch that failed as a whole. If you drop the results without having seen a
+    failure, the client logs it to the ``kindred`` logger, and its `close` raises it.
     """
 
-    def __init__(self, items: list[BatchItem[PutResult]], failure: KindredError | None = None) -> None:
+    def __init__(
+        self,
+        items: list[BatchItem[PutResult]],
+        failure: KindredError | None = None,
+        dropped: UnreadFailures | None = None,
+    ) -> None:
+        self._dropped = dropped or UnreadFailures()
         self._items = sorted(items, key=lambda item: item.index)
         self._unread = deque(self._items)
         self._failure = self._unread_failure = failure
@@ -43,7 +49,10 @@ class BatchResults(Iterator[BatchItem[PutResult]]):
 
     def __next__(self) -> BatchItem[PutResult]:
         if self._unread:
-            return self._unread.popleft()
+            item = self._unread.popleft()
+            if isinstance(item.result, KindredError):
+                self._dropped = UnreadFailures()  # The caller knows that the batch has failed.
+            return item
         failure, self._unread_failure = self._unread_failure, None
         raise failure or StopIteration
 
@@ -52,24 +61,29 @@ class BatchResults(Iterator[BatchItem[PutResult]]):
         if error is None and any(isinstance(item.result, KindredError) for item in self._unread):
             error = BatchError([item.result for item in self._items])
         if error is not None:
-            log.error("The results of a Kindred batch were never read: %s", error)
+            self._dropped.add(error)
 
 
-def finish(run: Iterable[BatchItem[PutResult]]) -> BatchResults:
+def finish(run: Iterable[BatchItem[PutResult]], dropped: UnreadFailures) -> BatchResults:
     """Runs a blocking batch to its end."""
     items: list[BatchItem[PutResult]] = []
     try:
         items.extend(run)
     except KindredError as error:
-        return BatchResults(items, error)
-    return BatchResults(items)
+        return BatchResults(items, _detached(error), dropped)
+    return BatchResults(items, None, dropped)
+
+
+def _detached(error: KindredError) -> KindredError:
+    """A traceback refers to the callers' frames, which could keep dropped results alive past `close`."""
+    return error.with_traceback(None)
 
 
 class AsyncBatchResults(AsyncIterator[BatchItem[PutResult]]):
     """A batch in flight. Await it, or use ``async for`` to handle each item's failure yourself.
 
     Awaiting it returns the results in the order of the mutations, and raises `BatchError` if any of them
-    failed. If you do neither, any failures are logged.
+    failed. If you do neither, the client logs any failure, and its `close` raises it.
     """
 
     def __init__(self, connections: Connections, batch: Batch[PutResult]) -> None:
@@ -107,5 +121,5 @@ async def _send(connections: Connections, batch: Batch[PutResult]) -> BatchResul
         async for item in connections.run_batch(batch):
             items.append(item)
     except KindredError as error:
-        return BatchResults(items, error)
-    return BatchResults(items)
+        return BatchResults(items, _detached(error), connections.unread)
+    return BatchResults(items, None, connections.unread)

@@ -81,8 +81,12 @@ class Client(BaseClient):
 
     # Handwritten, because no batch writes run in the background.
     def close(self) -> None:
-        """Closes all connections. In-flight operations fail with CANCELLED."""
+        """Closes all connections. In-flight operations fail with CANCELLED.
+
+        It then raises the failure of any `batch_write` whose results you have dropped without reading them.
+        """
         self._connections.close()
+        self._connections.unread.raise_first()
 
     def __enter__(self) -> Self:
         return self
@@ -90,7 +94,8 @@ class Client(BaseClient):
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self.close()
+        # An unread failure has been logged, and must not hide the exception that ends the block.
+        (self.close() if error is None else self._connections.close())
 
     # ---- Buckets --------------------------------------------------------------------------
 
@@ -410,7 +415,7 @@ class Client(BaseClient):
         error of a batch that failed as a whole.
         """
         batch = _batch.batch_write(self._operations, list(mutations), write)
-        return finish(self._connections.run_batch(batch, self._cancellation))
+        return finish(self._connections.run_batch(batch, self._cancellation), self._connections.unread)
 
     def scan(self, bucket: str, **options: Unpack[ScanOptions]) -> Scan[bytes]:
         """Scans the keys of a bucket, a group or a range."""

@@ -200,12 +200,12 @@ class InvalidTypeError(InvalidRequestError, TypeError):
 
 
 class ForkError(KindredError):
-    """The client can't be used in this child process, because the parent was connected when it forked."""
+    """The client can't be used in this child process, because the parent forked in the middle of a call."""
 
     def __init__(self) -> None:
         super().__init__(
-            "the parent process had open gRPC connections when it forked, and they don't survive a fork. "
-            "Close any client that you use before the fork, or start processes with the spawn method",
+            "the parent process forked while another thread or an event loop was using gRPC, which doesn't "
+            "survive that. Start watches, mirrors and pipelines after the fork, or use the spawn method",
             code=grpc.StatusCode.FAILED_PRECONDITION,
             outcome=Outcome.NOT_APPLIED,
         )

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 
-from kindred import _pipeline
+from kindred import _fork, _pipeline
 from kindred._blocking import Connections
 from kindred._channels import log
 from kindred._checks import check
@@ -53,10 +53,14 @@ class Pipeline:
         self._lock = lock
         self._room = threading.Condition(lock)
         self._work = threading.Condition(lock)
-        self._ticks = threading.Condition(lock)
         self._closed = False
         self._ended = False
         self._threads: list[threading.Thread] = []
+        self._owner = _fork.Owner()
+        self._start_timer()
+
+    def _start_timer(self) -> None:
+        self._ticks = threading.Condition(self._lock)
         self._start(self._run_timer, "clock")
 
     def get(self, bucket: str, key: str | bytes, *, read: ReadOptions | None = None) -> Future[GetResult]:
@@ -138,6 +142,8 @@ class Pipeline:
     ) -> Future[Any]:
         try:
             self._connections.check_process()
+            if self._owner.has_forked:
+                self._owner.take_over(self, self._start_timer)
         except ForkError as error:
             _pipeline.not_submitted(error, request)
             raise

@@ -48,7 +48,9 @@ class Value:
         return self.data.decode()
 
     def json(self) -> Any:
-        """Parses the data as JSON."""
+        """Parses the data as JSON. To create a value from an object, use `from_json`."""
+        if not isinstance(self, Value):  # Other languages create a value with `Value.json(document)`.
+            raise InvalidTypeError("Value.json() parses a value; create one with Value.from_json(document)")
         return json.loads(self.data)
 
 
