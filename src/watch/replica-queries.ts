@@ -15,6 +15,8 @@ export interface RoundEnd {
   readonly syncing?: NodeId;
   /** A node on which a watched record is or was corrupt. */
   readonly corrupt?: NodeId;
+  /** True if the replica may have an older state than the client. */
+  readonly isBehind?: boolean;
   /** A position that the log no longer covers. */
   readonly lost?: LogPlace;
 }

@@ -82,6 +82,11 @@ export class WatchRun implements RunningWatch, QueuedStart, NameRange {
     this.#round?.end({});
   }
 
+  /** Reports a gap and starts over. The watcher calls this instead of sending a message that may take a key back in time. */
+  restart(): void {
+    this.#round?.end({ isBehind: true });
+  }
+
   async begin(): Promise<void> {
     try {
       await this.#beginRound();
@@ -121,7 +126,7 @@ export class WatchRun implements RunningWatch, QueuedStart, NameRange {
     return this.#round.run(moved === undefined, this.#isGap);
   }
 
-  async #failOver(round: WatchRound, { unable, syncing, corrupt, lost }: RoundEnd): Promise<void> {
+  async #failOver(round: WatchRound, { unable, syncing, corrupt, isBehind, lost }: RoundEnd): Promise<void> {
     const { clock, timers } = this.hub.dependencies.env;
     if (unable !== undefined) this.#setbackOf(unable).unableUntilMs = clock.monotonicMs() + unableMs;
     const skipped = syncing ?? corrupt;
@@ -132,8 +137,8 @@ export class WatchRun implements RunningWatch, QueuedStart, NameRange {
     await round.told;
     if (round.hasBegun) this.#isGap = false;
     this.#point = round.hasBegun ? round.point : undefined;
-    // The client may have a state that only the corrupt record held, and no other replica's log would correct it.
-    if (corrupt !== undefined) this.#point &&= { ...this.#point, places: [] };
+    // The client may have a state that only the corrupt record or a previous replica held, and no log would correct it.
+    if (corrupt !== undefined || isBehind === true) this.#point &&= { ...this.#point, places: [] };
     await sleep(timers, pauseMs);
     if (this.watcher.isOpen()) this.start();
   }

@@ -41,6 +41,8 @@ export class WatchedKeys {
   readonly violations: Violation[] = [];
   readonly #watcher: string;
   readonly #latestMicros: () => number;
+  /** The context of each key's last event. */
+  readonly #lastContexts = new Map<string, SeenContext>();
   /** The violations of causal order. */
   readonly #backwards = new Set<Violation>();
   /** The versions that returned in a causally newer state, by the violation that reports them. */
@@ -92,11 +94,14 @@ export class WatchedKeys {
     );
   }
 
-  /** Records a state from a watch event. If `isReplayed`, it may be older than earlier states. */
+  /** Records a state from a watch event. If `isReplayed`, it may be concurrent with earlier states, but not older. */
   told(key: KeyName, state: ToldState, atMs: number, isReplayed = false): void {
     const before = this.#reported.get(pathOf(key));
     const latestMicros = this.#latestMicros();
-    const problem = before && !isReplayed ? wentBack(before, state, latestMicros) : undefined;
+    const last = this.#lastContexts.get(pathOf(key));
+    this.#lastContexts.set(pathOf(key), state.context);
+    const isOlder = last !== undefined && includes(last, state.context) && !includes(state.context, last);
+    const problem = before && (isOlder || !isReplayed) ? wentBack(before, state, latestMicros) : undefined;
     if (before !== undefined && problem !== undefined) {
       const violation = this.#violate(key, `${this.#watcher} received an older state: ${problem}`, atMs);
       this.#backwards.add(violation);

@@ -1,6 +1,8 @@
 /** One client's watch. It turns the records that `WatchRun` delivers into messages. */
 
 import type { NodeContext } from '../../context/node-context.ts';
+import { ByteReader } from '../../core/binary.ts';
+import { changedAt } from '../../core/causality/record.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import type { Strength } from '../../core/consistency-level.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
@@ -15,7 +17,8 @@ import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import { timestampOf } from '../../grpc-server/protobuf-time.ts';
 import type { OpenStream, StreamingCall } from '../../grpc-server/service.ts';
 import { getResponseOf } from '../../key-value/read-response.ts';
-import type { WatchTokens } from '../core/resume-point.ts';
+import type { ClientPoint, WatchTokens } from '../core/resume-point.ts';
+import { mayBeOlder, nothingSent, type SentState, type SentStates, withSent } from '../core/sent-states.ts';
 import type { WatchHub } from '../watch-hub.ts';
 import type { MemoryHolder, Transfer, WatchMemory } from '../watch-memory.ts';
 import { silentMsMax } from '../watch-round.ts';
@@ -40,6 +43,7 @@ export interface ClientWatchDependencies extends Pick<NodeContext, 'env' | 'clus
 }
 
 export interface ClientWatchOptions extends WatchRequest {
+  readonly resume: ClientPoint | undefined;
   readonly strength: Strength;
   readonly bucket: Bucket;
   /** The scope of the resume tokens. */
@@ -52,6 +56,8 @@ interface KeyState {
   readonly key: Uint8Array;
   readonly state: GetResponse;
   readonly bytes: number;
+  /** Not set for a linearizable key. */
+  readonly summary?: SentState | undefined;
 }
 
 /** The initial and maximum number of concurrent linearizable reads per watch. */
@@ -72,6 +78,7 @@ export class ClientWatch implements Watcher, MemoryHolder, OpenStream {
   /** The watch's position as of the last message sent. The first message has no changes, so it sets this before any other needs it. */
   #token = '';
   #knownUntil = 0;
+  #sent: SentStates;
   /** The monotonic time at which the last message was sent. */
   #reportedAtMs = 0;
   /** The monotonic time at which the message that is waiting for the client was sent. */
@@ -90,13 +97,10 @@ export class ClientWatch implements Watcher, MemoryHolder, OpenStream {
     this.#omitData = options.omitData;
     this.#reportExpiry = options.reportExpiry;
     this.#scope = nameOf(options.scope);
-    let { resume } = options;
-    if (options.reportExpiry === true) {
+    this.#sent = options.resume?.sent ?? nothingSent;
+    if (options.reportExpiry === true)
       this.#expiry = { events: this.#expiryEvents(options.strength), sending: new Semaphore(1) };
-      // The timers of the previous stream are gone, so a resumed watch must list the keys again.
-      resume &&= { ...resume, isSynced: false };
-    }
-    this.#run = new WatchRun(dependencies.hub, { ...options, resume }, this);
+    this.#run = new WatchRun(dependencies.hub, options, this);
   }
 
   start(): void {
@@ -144,7 +148,7 @@ export class ClientWatch implements Watcher, MemoryHolder, OpenStream {
       keys: this.#deps.reads.expiringKeys(this.#bucket, strength),
       send: async (take) => {
         await this.#deps.hub.deliveries.enter();
-        await this.#expiry?.sending.run(() => this.#sendExpired(take()));
+        await this.#inTurn(() => this.#sendExpired(take()));
       },
       onError: (error) => this.fail(error),
     });
@@ -178,17 +182,25 @@ export class ClientWatch implements Watcher, MemoryHolder, OpenStream {
     return this.#deps.quotas.transfer(watch, transfer, (paced) => memory.transfer(this, paced));
   }
 
-  notify(message: WatchMessage): Promise<void> {
-    return this.#expiry?.sending.run(() => this.#notify(message)) ?? this.#notify(message);
+  async notify(message: WatchMessage): Promise<void> {
+    const { entries, isGap, isReplayed, knownUntil } = message;
+    // A leader never returns an older state.
+    if (isLinearizable(this.#deps.reads.current(this.#bucket)) && entries.length > 0)
+      return await this.#inTurn(() => this.#sendFromLeaders(message));
+    const states = entries.map((entry) => this.#stateOf(entry));
+    const summaries = states.flatMap(({ summary }) => summary ?? []);
+    if (isReplayed && summaries.some((summary) => mayBeOlder(this.#sent, summary)))
+      return this.#run.restart();
+    this.#sent = withSent(isGap ? nothingSent : this.#sent, summaries, knownUntil);
+    await this.#inTurn(() => {
+      if (isGap) this.#expiry?.events.clear();
+      return this.#sendStates(states, message, true);
+    });
   }
 
-  async #notify(message: WatchMessage): Promise<void> {
-    const { entries, isGap } = message;
-    if (isGap) this.#expiry?.events.clear();
-    if (isLinearizable(this.#deps.reads.current(this.#bucket)) && entries.length > 0)
-      return await this.#sendFromLeaders(message);
-    const states = entries.map((entry) => this.#stateOf(entry));
-    await this.#sendStates(states, message, true);
+  /** Keeps changes and expiry events from overtaking each other. */
+  #inTurn(send: () => Promise<void>): Promise<void> {
+    return this.#expiry?.sending.run(send) ?? send();
   }
 
   /** Reads large linearizable values a few at a time, because they stay in memory until the client receives them. */
@@ -227,10 +239,12 @@ export class ClientWatch implements Watcher, MemoryHolder, OpenStream {
     const { isListed, isReplayed: replayed } = message;
     let changes: KeyChange[] = [];
     let length = 0;
-    for (const { key, state, bytes } of states) {
+    for (const { key, state, bytes, summary } of states) {
       if (isListed && state.state === GetResponse_State.STATE_ABSENT) continue;
       this.#expiry?.events.sent(key, state);
       if (length > 0 && length + bytes > partBytes) {
+        // The old token doesn't cover these states, so it must not take the watch to another replica.
+        if (summary !== undefined) this.#moveTo({ ...this.#point, others: [] });
         await this.#send(changes);
         changes = [];
         length = 0;
@@ -239,10 +253,18 @@ export class ClientWatch implements Watcher, MemoryHolder, OpenStream {
       length += bytes;
     }
     if (isLast) {
-      this.#token = nameOf(this.#deps.watchTokens.encode(message.point, bytesOfName(this.#scope)));
+      this.#moveTo({ ...message.point, sent: this.#sent, mayExpire: this.#expiry?.events.isIdle !== true });
       this.#knownUntil = message.knownUntil;
       await this.#send(changes, message.isGap, message.isSynced);
     } else if (changes.length > 0) await this.#send(changes);
+  }
+
+  get #point(): ClientPoint {
+    return this.#deps.watchTokens.decode(bytesOfName(this.#token), bytesOfName(this.#scope), '');
+  }
+
+  #moveTo(point: ClientPoint): void {
+    this.#token = nameOf(this.#deps.watchTokens.encode(point, bytesOfName(this.#scope)));
   }
 
   async #sendExpired(states: readonly ExpiringState[]): Promise<void> {
@@ -285,7 +307,14 @@ export class ClientWatch implements Watcher, MemoryHolder, OpenStream {
       omitData: this.#omitData,
     } as const;
     const decoded = record.length === 0 ? undefined : decodeRecord(record, crc32);
-    return { key, state: getResponseOf(decoded, undefined, view, tokens), bytes: key.length + record.length };
+    const summary = decoded && {
+      key: crc32(key),
+      // A record ends with its checksum.
+      sum: new ByteReader(record, record.length - 4).u32(),
+      changedAt: Math.max(decoded.state?.changedAt ?? 0, ...decoded.versions.map(changedAt)),
+    };
+    const state = getResponseOf(decoded, undefined, view, tokens);
+    return { key, state, bytes: key.length + record.length, summary };
   }
 }
 

@@ -25,6 +25,10 @@ export class ExpiryEvents implements ExpiryListener {
     this.#deps = dependencies;
   }
 
+  get isIdle(): boolean {
+    return this.#sent.size === 0;
+  }
+
   /** Call this for every state that the watch sends. Throws StatusError if the node tracks too many keys. */
   sent(recordKey: Uint8Array, state: GetResponse): void {
     const name = nameOf(recordKey);

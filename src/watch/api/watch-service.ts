@@ -66,8 +66,10 @@ export function watchService(dependencies: WatchServiceDependencies, options: Wa
         const strength = quorumLevelOf({ kind: 'level', level, region: layout.regionOf?.(self) });
         const { resumeToken, includeCurrent, omitData, reportExpiry } = request;
         const scope = new Uint8Array(watchTokens.scopeOf(target));
-        const resume =
+        let resume =
           resumeToken.length === 0 ? undefined : watchTokens.decode(resumeToken, scope, 'resume_token');
+        // The timers of the previous stream are gone, so the watch must list the keys again to find those that expire.
+        if (reportExpiry === true && resume?.mayExpire === true) resume = { ...resume, isSynced: false };
         if (reportExpiry === true && !includeCurrent)
           throw invalid('report_expiry', 'requires include_current; set both');
         if (!isLinearizable(bucket)) agreedMicros(dependencies);
@@ -76,7 +78,7 @@ export function watchService(dependencies: WatchServiceDependencies, options: Wa
           throw new OperationError({ kind: 'overloaded', retryAfterMs: 1_000, problem });
         }
         // The current values follow a sync with a quorum, whatever the level.
-        const mustList = includeCurrent && (resume?.isSynced !== true || reportExpiry === true);
+        const mustList = includeCurrent && resume?.isSynced !== true;
         const partition = onlyPartitionOf(keys, layout);
         const needed = mustList && strength.kind === 'level' ? strength.level : level;
         streamGuard.add(call, { bucket: bucket.name, partition, level: needed });

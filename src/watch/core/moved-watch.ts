@@ -6,7 +6,7 @@
  * therefore continue from the reported position in the peer's log.
  *
  * After a failover, changes are marked as replayed until the logs show that the new replicas hold everything that the old replica
- * sent. Until then, a change may be a duplicate, or may be older than a state that the client has already seen.
+ * sent. Until then, a change may be older than a state that the client has already seen, which sent-states.ts detects.
  */
 
 import type { NodeId, PartitionId } from '../../core/identity.ts';

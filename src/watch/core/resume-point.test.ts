@@ -5,12 +5,12 @@ import { OperationError } from '../../core/failure.ts';
 import { nodeId } from '../../core/identity.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import { StreamTokens } from '../../scan/core/stream-tokens.ts';
-import { type ResumePoint, watchTokenForm } from './resume-point.ts';
+import { type ClientPoint, watchTokenForm } from './resume-point.ts';
 
 const text = (from: string): Uint8Array => new TextEncoder().encode(from);
 const tokens = new StreamTokens(watchTokenForm, text('cluster'), digest64, crc32);
 const scope = tokens.scopeOf(text('all of b'));
-const point: ResumePoint = {
+const point: ClientPoint = {
   isSynced: true,
   plan: 0xdead_beef,
   map: 300,
@@ -20,6 +20,8 @@ const point: ResumePoint = {
   ],
   others: [{ node: nodeId('n3'), log: 9, position: 300 }],
   ahead: [{ node: nodeId('n4'), log: 4, position: 5 }],
+  mayExpire: false,
+  sent: { othersChangedAt: 7, recent: [{ key: 1, sum: 2, changedAt: 9 }] },
 };
 
 function problemOf(token: Uint8Array, of = scope): string {
@@ -55,7 +57,7 @@ test('the token format is stable, and a token in another format restarts the wat
   );
   expect(tokens.decode(other, scope, 'resume_token').places).toEqual([]);
   expect(token.slice(18, -8)).toBe(
-    '01efbeaddeac0202026e318080f9c0c1c48203c096b10207026e3203000001026e3309ac0201026e340405',
+    '01efbeaddeac0202026e318080f9c0c1c48203c096b10207026e3203000001026e3309ac0201026e340405000701010000000200000009',
   );
 });
 

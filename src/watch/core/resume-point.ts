@@ -8,6 +8,9 @@
  *     varint      the number of followed replicas, then in list order a place and varint `readTo - position` for each
  *     varint      the number of `others`, then a place for each
  *     varint      the number of `ahead`, then a place for each
+ *     u8          `mayExpire`
+ *     varint      `sent.othersChangedAt`
+ *     varint      the number of `sent.recent`, then u32 key, u32 sum and varint `changedAt` for each
  *
  * A place is a varint length, the node ID in ASCII, the varint log name and the varint position. Tokens last only as long as the
  * in-memory logs, so a token in another format is not an error: the watch restarts with a gap.
@@ -16,6 +19,7 @@
 import type { ByteReader, ByteSink } from '../../core/binary.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import type { StreamTokens, TokenForm } from '../../scan/core/stream-tokens.ts';
+import { nothingSent, type SentStates } from './sent-states.ts';
 
 /** A position in one replica's change log. */
 export interface LogPlace {
@@ -50,6 +54,13 @@ export interface ResumePoint {
   readonly ahead: readonly LogPlace[];
 }
 
+/** A resume point, and what the client holds there. */
+export interface ClientPoint extends ResumePoint {
+  readonly sent: SentStates;
+  /** False if the watch reports expiry, and none of the client's keys has an expiration time. */
+  readonly mayExpire: boolean;
+}
+
 /** Watches share this array, because each empty array takes 32 bytes. */
 export const noPlaces: readonly LogPlace[] = [];
 
@@ -58,18 +69,30 @@ export function isLater(a: LogPlace, b: LogPlace): boolean {
   return a.log > b.log || (a.log === b.log && a.position > b.position);
 }
 
-export type WatchTokens = StreamTokens<ResumePoint>;
+export type WatchTokens = StreamTokens<ClientPoint>;
 
-export const watchTokenForm: TokenForm<ResumePoint> = {
-  format: 3,
+/** A watch can't resume from this point, so it starts with a gap. */
+export const lostPoint: ClientPoint = {
+  isSynced: false,
+  plan: 0,
+  map: 0,
+  places: [],
+  others: [],
+  ahead: [],
+  sent: nothingSent,
+  mayExpire: true,
+};
+
+export const watchTokenForm: TokenForm<ClientPoint> = {
+  format: 4,
   bytesMax: 16 * 1024,
   write: writePoint,
   read: readPoint,
-  otherwise: { isSynced: false, plan: 0, map: 0, places: [], others: [], ahead: [] },
+  otherwise: lostPoint,
 };
 
-function writePoint(point: ResumePoint, sink: ByteSink): void {
-  const { isSynced, plan, map, places, others, ahead } = point;
+function writePoint(point: ClientPoint, sink: ByteSink): void {
+  const { isSynced, plan, map, places, others, ahead, mayExpire, sent } = point;
   sink.u8(isSynced ? 1 : 0);
   sink.u32(plan);
   sink.varint(map);
@@ -82,6 +105,14 @@ function writePoint(point: ResumePoint, sink: ByteSink): void {
     sink.varint(part.length);
     for (const place of part) writePlace(sink, place);
   }
+  sink.u8(mayExpire ? 1 : 0);
+  sink.varint(sent.othersChangedAt);
+  sink.varint(sent.recent.length);
+  for (const { key, sum, changedAt } of sent.recent) {
+    sink.u32(key);
+    sink.u32(sum);
+    sink.varint(changedAt);
+  }
 }
 
 function writePlace(sink: ByteSink, { node, log, position }: LogPlace): void {
@@ -91,7 +122,7 @@ function writePlace(sink: ByteSink, { node, log, position }: LogPlace): void {
   sink.varint(position);
 }
 
-function readPoint(reader: ByteReader): ResumePoint {
+function readPoint(reader: ByteReader): ClientPoint {
   const isSynced = reader.u8() === 1;
   const plan = reader.u32();
   const map = reader.varint();
@@ -101,7 +132,14 @@ function readPoint(reader: ByteReader): ResumePoint {
   });
   const others = several(reader, () => readPlace(reader));
   const ahead = several(reader, () => readPlace(reader));
-  return { isSynced, plan, map, places, others, ahead };
+  const mayExpire = reader.u8() === 1;
+  const othersChangedAt = reader.varint();
+  const recent = several(reader, () => ({
+    key: reader.u32(),
+    sum: reader.u32(),
+    changedAt: reader.varint(),
+  }));
+  return { isSynced, plan, map, places, others, ahead, mayExpire, sent: { recent, othersChangedAt } };
 }
 
 function readPlace(reader: ByteReader): LogPlace {

@@ -55,8 +55,12 @@ test.each(['shop', 'last', 'bank'])(
       if (applied) expiresAtMs.set(name, dueMs);
       if (random.percent(5)) {
         await watching.close();
-        watching = await watch(bucket, watching.token);
-        expect(watching.hasGap).toBe(true);
+        const request = { ...rangeOf(bucket), includeCurrent: true, reportExpiry: true };
+        const { token: resumeToken, values } = watching;
+        watching = new OpenWatch(cluster.node('n2'), { ...request, resumeToken });
+        await watching.readUntil(() => watching.messages.length > 0);
+        expect(watching.hasGap).toBe(Object.values(values).includes('x'));
+        if (watching.hasGap) await watching.readUntil(() => watching.messages.some(({ synced }) => synced));
       }
       await cluster.advance(random.between(50, 500));
       await catchUp(watching, bucket);

@@ -5,10 +5,10 @@ import { beforeEach, expect, test } from 'vitest';
 import { allKeys, recordRangeOf } from '../../../src/core/layout/key-range.ts';
 import { digest64 } from '../../../src/env/xxhash.ts';
 import { StreamTokens } from '../../../src/scan/core/stream-tokens.ts';
-import { watchTokenForm } from '../../../src/watch/core/resume-point.ts';
+import { lostPoint, watchTokenForm } from '../../../src/watch/core/resume-point.ts';
 import { clusterId } from '../world/node-config.ts';
 import { OpenWatch, rangeOf, type WatchRequest } from './harness/open-watch.ts';
-import { at, keyOf, names, textOf } from './harness/requests.ts';
+import { at, keyOf, names, textOf, ttl } from './harness/requests.ts';
 import { locks } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
@@ -100,8 +100,10 @@ test('a watch that cannot resume reports a gap and then all current values', asy
   const before = await watch('n1', request);
   expect(Object.keys(before.values)).toHaveLength(11);
 
-  const lost = { isSynced: true, plan: 0, map: 0, places: [], others: [], ahead: [] };
-  const after = await watch('n1', { ...request, resumeToken: tokens.encode(lost, scopeOf('last', 'k1')) });
+  const after = await watch('n1', {
+    ...request,
+    resumeToken: tokens.encode(lostPoint, scopeOf('last', 'k1')),
+  });
   expect(after.messages[0]?.gap).toBe(true);
   expect(after.values).toEqual(before.values);
 });
@@ -142,4 +144,42 @@ test('a stopping node ends its watches, and a watch that followed it fails over 
   const survivors = cluster.ids.filter((id) => id !== followed);
   await following.reports(await writeKeys('shop', survivors));
   expect(following.hasGap).toBe(false);
+});
+
+test.each(['shop', 'last'])(
+  'a watch of %s reports a gap if its new replica has an older state than the client',
+  async (bucket) => {
+    const key = `${bucket}:k`;
+    const [first, second] = (await cluster.replicas(key)) as [string, string];
+    const target = { $case: 'key', value: keyOf(key) } as const;
+    const before = await watch(first, { target, includeCurrent: true });
+    await cluster.advance(30_000);
+    await cluster.put(first, key, 'old', at('all'));
+    await before.reports({ k: 'old' });
+    cluster.hold(({ from }) => from === first);
+    await cluster.delete(first, key, at('one'));
+    await before.reports({ k: '(absent)' });
+    await cluster.kill(first);
+
+    const request = { target, includeCurrent: true, resumeToken: before.token };
+    const after = new OpenWatch(cluster.node(second), request);
+    await after.reports({ k: 'old' });
+    expect(after.hasGap).toBe(true);
+  },
+);
+
+test('a watch that expects expiry events resumes without a gap unless the client holds a key that expires', async () => {
+  const request = { ...shop, includeCurrent: true, reportExpiry: true };
+  const first = await watch('n1', request);
+  await first.close();
+  await cluster.put('n1', 'shop:brief', 'x', ttl(2));
+
+  const second = new OpenWatch(cluster.node('n2'), { ...request, resumeToken: first.token });
+  await second.reports({ brief: 'x' });
+  expect(second.hasGap).toBe(false);
+  await second.close();
+  await cluster.advance(3_000);
+
+  const third = await watch('n3', { ...request, resumeToken: second.token });
+  expect([third.hasGap, third.values]).toEqual([true, {}]);
 });
