@@ -33,6 +33,7 @@ export function integration(...names: readonly string[]): string[] {
 const conformance = [
   'clients/conformance/conformance.test.ts',
   'clients/conformance/certificate-mistakes.test.ts',
+  'clients/conformance/canceled-calls.test.ts',
 ];
 
 /** Long groups come first, so that the steps of a job finish at about the same time. */
