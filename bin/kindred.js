@@ -27,10 +27,16 @@ if (major < needed[0] || (major === needed[0] && minor < needed[1])) {
   );
   process.exit(1);
 }
-// When a process becomes idle, V8 compacts its whole heap in one pause of up to a second, and nodes that were loaded together pause
-// together. This flag delays that by 24 days. It only works if it is set before anything else is loaded.
-if (major === 24)
+if (process.argv[2] !== 'server' && process.argv[2] !== 'dev') {
+  // Compiling dominates a short command's run time. The cache holds executable code, so it must not be in the shared temporary directory.
+  const { enableCompileCache } = process.getBuiltinModule('node:module');
+  enableCompileCache(`${import.meta.dirname}/../node_modules/.cache/compiled`);
+} else if (major === 24) {
+  // When a process becomes idle, V8 compacts its whole heap in one pause of up to a second, and nodes that were loaded together pause
+  // together. This flag delays that by 24 days. It only works if it is set before anything else is loaded. It also makes Node
+  // compile its own modules again, which short commands can't afford.
   (await import('node:v8')).setFlagsFromString('--gc-memory-reducer-start-delay-ms=2147483647');
+}
 await import(isCheckout ? sources.href : new URL('../dist/main.js', import.meta.url).href);
 
 /** Runs the same command line with another Node executable, and returns the exit code. */

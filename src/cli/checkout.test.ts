@@ -55,7 +55,7 @@ async function flagsAfter(...flags: readonly string[]): Promise<string> {
     `--import=data:text/javascript,${encodeURIComponent(notify)}`,
     join(root, 'bin/kindred.js'),
   ];
-  const { stdout } = await run(process.execPath, [...all, '--version']);
+  const { stdout } = await run(process.execPath, [...all, 'server', '--help']);
   return stdout.trim().split('\n').at(-1) as string;
 }
 

@@ -1,4 +1,4 @@
-import { enableCompileCache, flushCompileCache } from 'node:module';
+import { flushCompileCache } from 'node:module';
 import { createInterface } from 'node:readline';
 import type { Command } from 'commander';
 import { TestClock } from '../../dev/test-server/test-clock.ts';
@@ -21,11 +21,9 @@ export function addTestServerCommand(program: Command, { terminal }: CommandCont
     .action(async () => {
       const print = (reply: object): void => terminal.out(`${JSON.stringify(reply)}\n`);
       const clock = new TestClock(systemEnv().clock);
-      // Loading the node dominates the startup time. The cache, which is in the temporary directory, halves it in a checkout.
-      enableCompileCache();
       const { startTestNode } = await import('../../dev/test-server/test-node.ts');
       const endpoint = await startTestNode(clock);
-      // A process that is killed doesn't save the cache. Saving it can block for seconds, so it must finish before clients connect.
+      // A process that is killed doesn't save the compile cache. Saving it can block for seconds, so it must finish before clients connect.
       flushCompileCache();
       print({ endpoint });
       // The node has nothing to save, so it ends with the process instead of draining its clients.

@@ -40,7 +40,8 @@ function splitEndpoints(text: string): ParsedUrl {
 }
 
 function endpointProblem(endpoint: string): string | undefined {
-  if (isIPv6(endpoint) || isIPv6(endpoint.replace(/:\d+$/, '')))
+  // Count the colons first, because the first call of `isIPv6` takes a few percent of a short command's time.
+  if (/:.*:/.test(endpoint) && (isIPv6(endpoint) || isIPv6(endpoint.replace(/:\d+$/, ''))))
     return 'must have its IPv6 address in brackets, such as [::1]:7400';
   const [, bracketed, plain, port] = /^(?:\[([^\]]+)\]|([^:]+)):(\d{1,5})$/.exec(endpoint) ?? [];
   if (port === undefined || Number(port) < 1 || Number(port) > 65_535)
