@@ -16,7 +16,7 @@ export const plainEnvironment: TesteeEnvironment = {
   KINDRED_KEY: undefined,
 };
 
-const names = ['n1', 'n2', 'n3', 'n4', 'scripted'];
+const names = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6', 'scripted'];
 /** The identity of the clients under test. */
 export const clientName = 'testee';
 /** The identity of the test bed, which inspects nodes and changes the membership. */

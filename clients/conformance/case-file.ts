@@ -6,7 +6,7 @@ import { z } from 'zod';
 import type { Contention } from './contention.ts';
 import type { Direction } from './fault-proxy.ts';
 import { type Language, languages } from './languages.ts';
-import type { Change } from './member-changes.ts';
+import { type Change, joiningNames } from './member-changes.ts';
 import type { ScriptedReply } from './scripted-node.ts';
 import type { Json, JsonObject } from './template.ts';
 
@@ -139,6 +139,11 @@ export interface EventuallyStep {
   readonly eventually: readonly Step[];
 }
 
+/** Leaves the cluster and the clients as they are for this many milliseconds. Use it only if the duration is what the case tests. */
+export interface LastsStep {
+  readonly lasts: number;
+}
+
 /** A step that each client runs for itself. The other steps control the cluster. */
 export type ClientStep =
   | OperationStep
@@ -149,7 +154,7 @@ export type ClientStep =
   | LocateStep
   | ContendStep;
 
-export type Step = ClientStep | NodeStep | ProxyStep | ScriptStep | ChangeStep | EventuallyStep;
+export type Step = ClientStep | NodeStep | ProxyStep | ScriptStep | ChangeStep | EventuallyStep | LastsStep;
 
 interface CaseOfFile {
   readonly name: string;
@@ -164,6 +169,8 @@ interface CaseOfFile {
    * other step runs for each client in turn. Don't use it if a step must follow another within a time limit.
    */
   readonly shared?: true | undefined;
+  /** The case takes minutes or needs a quiet machine, so it runs only with `--long`. */
+  readonly long?: true | undefined;
   /** Permissions that the client needs in addition to reading, writing and deleting. Even an empty list allows any bucket. */
   readonly needs?: readonly ExtraVerb[] | undefined;
   readonly steps: readonly Step[];
@@ -219,6 +226,15 @@ const operations: readonly string[] = [
   'holdWatches',
   'ensureBucket',
   'typed',
+  'groups',
+  'deleteRange',
+  'history',
+  'revert',
+  'revertPrefix',
+  'connected',
+  'mirror',
+  'mirrored',
+  'burst',
 ];
 
 const nodeName: z.ZodType<NodeName> = z.enum(['n1', 'n2', 'n3']);
@@ -298,11 +314,12 @@ const step: z.ZodType<Step> = z.union([
   z.strictObject({
     change: z.strictObject({
       weights: z.record(z.string(), z.number()).optional(),
-      add: z.array(z.literal('n4')).optional(),
-      remove: z.array(z.literal('n4')).optional(),
+      add: z.array(z.enum(joiningNames)).optional(),
+      remove: z.array(z.union([nodeName, z.enum(joiningNames)])).optional(),
     }),
     meanwhile: z.array(z.lazy(() => step)).min(1),
   }),
+  z.strictObject({ lasts: z.number().int().positive() }),
   z.strictObject({ eventually: z.array(z.lazy(() => step)).min(1) }),
 ]);
 
@@ -317,6 +334,7 @@ const groupShape: z.ZodType<GroupOfFile> = z.strictObject({
         except: z.array(z.enum(languages)).optional(),
         down: z.array(nodeName).optional(),
         shared: z.literal(true).optional(),
+        long: z.literal(true).optional(),
         needs: z.array(z.enum(['administer'])).optional(),
         steps: z.array(step).min(1),
       }),
@@ -354,6 +372,9 @@ const order: readonly string[] = [
   'batches',
   'find and follow',
   'groups',
+  'listing',
+  'history',
+  'mirrors',
   'typed buckets',
   'caches',
   'connecting',
@@ -371,17 +392,22 @@ const order: readonly string[] = [
   'slow nodes',
   'proxies',
   'failing nodes',
+  'ordinary life',
 ];
 
-/** Loads all groups. Throws an error with the file and location of any invalid content. */
-export function loadGroups(folder: string = join(import.meta.dirname, 'cases')): readonly Group[] {
+/** Loads either the default cases or the long ones. Throws an error with the file and location of any invalid content. */
+export function loadGroups(isLong = false): readonly Group[] {
+  const folder = join(import.meta.dirname, 'cases');
   const names = readdirSync(folder).filter((name) => name.endsWith('.json'));
   const groups = names.map((name) => readGroup(join(folder, name)));
   const place = ({ group }: Group): number => order.indexOf(group);
   const unknown = groups.find((group) => place(group) < 0);
   if (unknown !== undefined)
     throw new Error(`the group "${unknown.group}" is missing from the order in case-file.ts`);
-  return groups.sort((a, b) => place(a) - place(b));
+  return groups
+    .map((group) => ({ ...group, cases: group.cases.filter(({ long = false }) => long === isLong) }))
+    .filter(({ cases }) => cases.length > 0)
+    .sort((a, b) => place(a) - place(b));
 }
 
 function readGroup(path: string): Group {

@@ -59,6 +59,8 @@ class CaseRun {
       await this.#change(step, where);
     } else if ('eventually' in step) {
       await this.#eventually(step.eventually, where);
+    } else if ('lasts' in step) {
+      await new Promise((resolve) => setTimeout(resolve, step.lasts));
     } else if ('node' in step || 'proxy' in step || 'script' in step) {
       await this.#control(step).catch((error: Error) => this.#failAll(`${where}: ${error.message}`));
     } else {
@@ -166,5 +168,6 @@ function nameOf(step: Step): string {
   if ('contend' in step) return `contend for "${step.contend}"`;
   if ('change' in step) return `change ${JSON.stringify(step.change)}`;
   if ('eventually' in step) return 'eventually';
+  if ('lasts' in step) return `${step.lasts} ms`;
   return 'cancel' in step ? `cancel "${step.cancel}"` : `await "${step.await}"`;
 }

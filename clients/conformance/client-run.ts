@@ -24,7 +24,7 @@ export const askAgainMs = 20;
 const timeoutMs = 15_000;
 
 /** Named objects, each opened by the operation of the same name. Later operations refer to the object instead of a client. */
-const namedKinds = ['session', 'pipeline', 'lock', 'scan', 'watch'];
+const namedKinds = ['session', 'pipeline', 'lock', 'scan', 'watch', 'mirror'];
 
 let runs = 0;
 

@@ -116,7 +116,7 @@ describe('JSON values', { tags: 'slow' }, () => {
       await order(language, 'pay', key);
       await expectStored(key, paid(wider));
       await order(language, 'rename', key);
-      await expectStored(key, paid(wider.replace(hasFixedFields ? '"tea","size":2' : '"tea"', '"coffee"')));
+      await expectStored(key, paid(wider.replace('"tea"', '"coffee"')));
     });
 
     check('keeps unknown fields when it merges siblings', async (key) => {

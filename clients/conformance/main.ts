@@ -5,6 +5,7 @@
  *     npm run conformance -- --client go           run one client (repeatable)
  *     npm run conformance -- --secure              require TLS and client certificates
  *     npm run conformance -- --case siblings       run the cases whose title contains the text
+ *     npm run conformance -- --long                run the long cases instead of the others
  *     npm run conformance -- --require-all         fail if a client is skipped
  *     npm run conformance -- --write               run everything and update the summary in clients/README.md
  *     npm run conformance -- --write A.json ...    update the summary from the output of earlier --json runs
@@ -43,6 +44,7 @@ const { values: options, positionals: files } = parseArgs({
     client: { type: 'string', multiple: true, default: [] },
     case: { type: 'string', default: '' },
     secure: { type: 'boolean', default: false },
+    long: { type: 'boolean', default: false },
     json: { type: 'boolean', default: false },
     write: { type: 'boolean', default: false },
     mutate: { type: 'string' },
@@ -77,7 +79,7 @@ async function conform(groups: readonly Group[]): Promise<boolean> {
   if (options.json) process.stdout.write(`${JSON.stringify({ clients: results, leftOut }, null, 2)}\n`);
   else if (results.length > 0) say(`${terminalTable(results, groups)}\n`);
   say(failureText(results, leftOut));
-  const isWhole = options.client.length === 0 && options.case === '' && !options.secure;
+  const isWhole = options.client.length === 0 && options.case === '' && !options.secure && !options.long;
   const strangers = isWhole ? await runGenericTools(bed) : [];
   for (const { tool, status, problem } of strangers) say(`${tool}: ${[status, problem ?? ''].join(' ')}\n`);
   const failed =
@@ -126,7 +128,7 @@ const begin = '<!-- conformance: made by npm run conformance -- --write -->';
 const end = '<!-- end of conformance -->';
 
 function writeSummary(results: readonly ClientResult[], groups: readonly Group[], failed: boolean): void {
-  if (failed || options.case !== '' || results.length < languages.length) {
+  if (failed || options.case !== '' || options.long || results.length < languages.length) {
     say('the summary is written only if all clients pass all cases\n');
     process.exitCode = 1;
     return;
@@ -147,7 +149,7 @@ function readResults(paths: readonly string[]): readonly ClientResult[] {
   return languages.flatMap((language) => results.filter(({ client }) => client === language).slice(-1));
 }
 
-const groups = groupsWith(loadGroups(), options.case);
+const groups = groupsWith(loadGroups(options.long), options.case);
 if (groups.length === 0) throw new Error(`no case has "${options.case}" in its title`);
 if (options.list) {
   for (const { group, about, cases } of groups) {

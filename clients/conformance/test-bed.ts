@@ -23,7 +23,7 @@ import {
 } from './bed-certificates.ts';
 import type { ExtraVerb, NodeName, ScriptStep } from './case-file.ts';
 import { FaultProxy } from './fault-proxy.ts';
-import { type Change, MemberChanges } from './member-changes.ts';
+import { type Change, joiningNames, MemberChanges } from './member-changes.ts';
 import { ScriptedNode } from './scripted-node.ts';
 
 const extraVerbs: Readonly<Record<ExtraVerb, Verb>> = {
@@ -161,9 +161,13 @@ export class TestBed {
       proxies.set(name, await FaultProxy.listen(ports[index] as number, target.ports.client));
     }
     const [first] = cluster.nodes as readonly [RealNode, ...RealNode[]];
-    const fourthFlags = [...tolerantFlags, ...flags, ...(certificates?.flagsOf('n4') ?? [])];
+    const flagsOf = (id: string): string[] => [
+      ...tolerantFlags,
+      ...flags,
+      ...(certificates?.flagsOf(id) ?? []),
+    ];
     const credentials = certificates?.clientCredentials;
-    const members = new MemberChanges(first, cluster.directory, fourthFlags, nodeFlags, credentials);
+    const members = new MemberChanges(cluster.nodes, cluster.directory, flagsOf, nodeFlags, credentials);
     const scripted = await ScriptedNode.listen(certificates?.serverCredentials);
     proxies.set('scripted', await FaultProxy.listen(ports.at(-1) as number, scripted.port));
     const environment = certificates?.environment ?? plainEnvironment;
@@ -188,11 +192,11 @@ export class TestBed {
     return names;
   }
 
-  /** Resolves an endpoint name: `n1` (the node's proxy), `direct n1` (the node itself), `n4` (the joined node), `scripted` or `proxied scripted`. */
+  /** Resolves an endpoint name: `n1` (the node's proxy), `direct n1` (the node itself), `n4` to `n6` (joined nodes), `scripted` or `proxied scripted`. */
   endpoint(text: string): string {
     if (text === 'scripted') return this.scripted.address;
     if (text === 'proxied scripted') return this.proxy('scripted').address;
-    if (text === 'n4') return this.#members.address;
+    if (joiningNames.some((name) => name === text)) return this.#members.addressOf(text);
     const [first = '', second] = text.split(' ');
     const name = names.find((each) => each === (second ?? first));
     if (name === undefined) throw new Error(`unknown endpoint "${text}"`);
