@@ -9,5 +9,7 @@ export const firstFormat = 1;
 export const baseFormat = 14;
 /** The front log may have writes that RocksDB lacks. The engine stores this number only for that time, and hides it from its callers. */
 export const frontLogFormat = 15;
+/** A store keeps its key index from this format on. */
+export const keyIndexFormat = 16;
 /** The format of a new cluster. An upgraded cluster adopts it once every member can read it (membership/cluster-version.ts). */
 export const newestFormat = 16;

@@ -55,6 +55,8 @@ export type RarePath =
   | 'scan-without-hash'
   /** A leader steps down after it has committed a journal entry, and before it has written the records. */
   | 'entry-abandoned'
+  /** A replica lists its keys as if it were still building its key index. */
+  | 'scan-without-index'
   /** A scan page ends after one record. */
   | 'scan-page-of-one'
   /** Watchers receive one changed key at a time. */

@@ -29,6 +29,7 @@ export class ServiceRunner {
       parts.cacheSizer,
       parts.cacheWarmer,
       parts.reclaimer,
+      parts.indexMaintenance,
       parts.lockQueues,
     ];
     this.#controlServices = [

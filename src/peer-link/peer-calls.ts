@@ -80,6 +80,7 @@ const table = {
   lockWaiters: { reply: 'lockWaitersQueued', background: false, needsJoined: false, unplaced: true },
   wakeWaiter: { reply: 'waiterWoken', background: false, needsJoined: false, unplaced: true },
   scanPartition: { reply: 'scannedPartition', background: true, needsJoined: false },
+  scanKeys: { reply: 'scannedKeys', background: true, needsJoined: false },
   followChanges: { reply: 'followedChanges', background: false, needsJoined: false },
   askWitness: { reply: 'witnessReport', background: false, needsJoined: false, unplaced: true },
   barrierStep: { reply: 'barrierProgress', background: false, needsJoined: true },
@@ -103,7 +104,8 @@ export function storageError(code: string): ReplyBody {
 export function isTransfer(call: CallBody): boolean {
   if (call.$case === 'merge')
     return call.value.origin === Origin.ORIGIN_HINT || call.value.origin === Origin.ORIGIN_ANTI_ENTROPY;
-  return call.$case === 'read' || (peerCalls[call.$case].background && call.$case !== 'scanPartition');
+  if (call.$case === 'scanPartition' || call.$case === 'scanKeys') return false;
+  return call.$case === 'read' || peerCalls[call.$case].background;
 }
 
 export const smallCallBytes = 4096;

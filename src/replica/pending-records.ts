@@ -248,7 +248,9 @@ export class PendingRecords {
     options: { readonly sync: boolean; readonly unread?: boolean },
   ): Promise<void> {
     this.#changes.changed(place, bytesOf(current), bytes, options.sync);
-    const stored = this.#records.write(place.partition, place.recordKey, bytes, options);
+    // A copy may skip states of the key, so its index entry must be written again (see `IndexEntry.stamp`).
+    const before = current.kind === 'found' && options.unread !== true ? current.bytes : undefined;
+    const stored = this.#records.write(place.partition, place.recordKey, bytes, options, before);
     this.#keep(place, bytes, stored, options.unread);
     return stored;
   }

@@ -22,6 +22,7 @@ async function resumeAfter(deletion: { readonly name: string; readonly by: numbe
     {
       range: recordRangeOf('cache', KeyRange.create()),
       from: scanStart,
+      byPartition: true,
       records: true,
       withDeleted: true,
       // Such a scan needs no replica, so every partition is empty.

@@ -4,25 +4,34 @@ import type { NodeContext } from '../context/node-context.ts';
 import { crc32 } from '../env/crc32.ts';
 import { digest64 } from '../env/xxhash.ts';
 import type { LinearizableParts } from '../linearizable/build-linearizable.ts';
-import type { Membership } from '../membership/build-membership.ts';
+import type { ClusterState, Membership } from '../membership/build-membership.ts';
 import type { LocalRepair, Tracking } from '../repair/build-repair.ts';
 import type { RecordAccess, ReplicaParts } from '../replica/build-replica.ts';
 import type { ScanDependencies } from './api/scan-stream.ts';
 import { bucketScan } from './bucket-scan.ts';
 import { scanTokenForm } from './core/resume-token.ts';
 import { StreamTokens } from './core/stream-tokens.ts';
+import { type KeyPageCalls, keyPageCalls } from './key-page-calls.ts';
+import { KeyPages } from './key-pages.ts';
 import { occupiedBlocks } from './occupied-blocks.ts';
 import { type PageCalls, pageCalls } from './page-calls.ts';
 import { PartitionPages, storedRoots } from './partition-pages.ts';
 
 export interface ScanParts {
   readonly scans: ScanDependencies;
-  readonly scanCalls: PageCalls;
+  readonly scanCalls: PageCalls & KeyPageCalls;
   readonly partitionPages: PartitionPages;
 }
 
 export function buildScans(
-  node: NodeContext & ReplicaParts & RecordAccess & Tracking & LocalRepair & Membership & LinearizableParts,
+  node: NodeContext &
+    ClusterState &
+    ReplicaParts &
+    RecordAccess &
+    Tracking &
+    LocalRepair &
+    Membership &
+    LinearizableParts,
 ): ScanParts {
   const { env, layout, store } = node;
   const { partitions } = layout;
@@ -40,15 +49,25 @@ export function buildScans(
     throttle,
     storeState: node.storeState,
   });
+  const keyPages = new KeyPages({
+    ...node,
+    partitions,
+    index: store.keyIndex,
+    records: store.records,
+    cache: node.recordCache,
+    throttle,
+  });
   const scanBucket = bucketScan({
     ...node,
     voters: node.owners,
     store: store.identity.replicaId,
     pages,
+    keyPages,
     throttle,
   });
   const clusterId = new TextEncoder().encode(node.config.cluster.id);
   const resumeTokens = new StreamTokens(scanTokenForm(partitions), clusterId, digest64, crc32);
   const scans = { scanBucket, resumeTokens, partitions };
-  return { scans, scanCalls: pageCalls(pages, layout), partitionPages: pages };
+  const scanCalls = { ...pageCalls(pages, layout), ...keyPageCalls(keyPages, layout) };
+  return { scans, scanCalls, partitionPages: pages };
 }

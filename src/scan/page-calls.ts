@@ -17,7 +17,7 @@ import {
 } from '../gen/kindred/peer/v1/peer.ts';
 import { replicaError } from '../peer-link/peer-calls.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
-import { request } from '../peer-link/peer-request.ts';
+import { type RequestFailure, request } from '../peer-link/peer-request.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 import { notSynced, stateFields, stateIn } from '../peer-link/state-fields.ts';
 import { pageFields } from '../previous-release/expected-fields.ts';
@@ -34,7 +34,7 @@ import {
   pageReadMax,
 } from './partition-pages.ts';
 
-const contents = {
+export const contents = {
   keys: ScanPartition_Content.CONTENT_UNSPECIFIED,
   digests: ScanPartition_Content.CONTENT_DIGESTS,
   records: ScanPartition_Content.CONTENT_RECORDS,
@@ -42,7 +42,14 @@ const contents = {
 
 const noBytes = new Uint8Array(0);
 /** The timeout for a page request, including the time that it spends queued and throttled. */
-const timeoutMs = 10_000;
+export const pageTimeoutMs = 10_000;
+
+/** Throws MalformedError. */
+export function contentIn(content: ScanPartition_Content): keyof typeof contents {
+  const name = (['keys', 'digests', 'records'] as const).find((each) => contents[each] === content);
+  if (name === undefined) throw new MalformedError(`unknown page content ${content}`);
+  return name;
+}
 
 export type PageCalls = Required<Pick<PeerCallHandlers, 'scanPartition'>>;
 
@@ -53,10 +60,7 @@ export function pageCalls(pages: PartitionPages, layout: Pick<ClusterLayout, 'se
       const partitions = [partition, ...further] as PartitionId[];
       if (partitions.some((each, at) => each <= (partitions[at - 1] ?? -1)))
         throw new MalformedError('partitions are not in ascending order');
-      const content = (['keys', 'digests', 'records'] as const).find(
-        (name) => contents[name] === call.content,
-      );
-      if (content === undefined) throw new MalformedError(`unknown page content ${call.content}`);
+      const content = contentIn(call.content);
       // Copy the keys, which alias a frame that may be reused during the disk read.
       const range = to.length === 0 ? undefined : { from: from.slice(), to: to.slice(), reverse };
       const request = {
@@ -124,18 +128,30 @@ export class OwnPages implements PagesClient {
     this.#layout = layout;
   }
 
-  async read(request: PagesRequest, mapVersion: number): Promise<PagesResponse> {
-    if (mapVersion !== this.#layout.serving) return failed('wrong-layout');
-    if (this.#pages.rejects(request)) return failed('syncing');
-    try {
-      const pages = await this.#pages.read(request);
-      // If the cluster map has changed, this node may have dropped the partitions before the read.
-      return mapVersion === this.#layout.serving ? { kind: 'pages', pages } : failed('wrong-layout');
-    } catch (error) {
-      if (error instanceof PageExpiredError) return failed('timed-out');
-      if (error instanceof EngineError) return failed('storage-failed');
-      throw error;
-    }
+  read(request: PagesRequest, mapVersion: number): Promise<PagesResponse> {
+    return readOwn<PagesResponse>(this.#layout, mapVersion, async () =>
+      this.#pages.rejects(request)
+        ? failed('syncing')
+        : { kind: 'pages', pages: await this.#pages.read(request) },
+    );
+  }
+}
+
+/** Reads from the local replica, and reports a failure as a peer would. */
+export async function readOwn<Response>(
+  layout: Pick<ClusterLayout, 'serving'>,
+  mapVersion: number,
+  read: () => Promise<Response>,
+): Promise<Response | FailedPage> {
+  if (mapVersion !== layout.serving) return failed('wrong-layout');
+  try {
+    const response = await read();
+    // If the cluster map has changed, this node may have dropped the partitions before the read.
+    return mapVersion === layout.serving ? response : failed('wrong-layout');
+  } catch (error) {
+    if (error instanceof PageExpiredError) return failed('timed-out');
+    if (error instanceof EngineError) return failed('storage-failed');
+    throw error;
   }
 }
 
@@ -166,15 +182,22 @@ export class PeerPages implements PagesClient {
       readBytesMax: wanted.readMax?.bytes,
     };
     const store = this.#link.peer?.replicaId;
-    const outcome = await request(this.#link, 'scanPartition', value, { timeoutMs, mapVersion });
+    const outcome = await request(this.#link, 'scanPartition', value, {
+      timeoutMs: pageTimeoutMs,
+      mapVersion,
+    });
     // If the node's store was replaced during the call, it is no longer the replica that the scan chose.
     if (this.#link.peer?.replicaId !== store) return failed('lost');
     if (outcome.kind === 'reply') return responseOf(outcome.value, wanted);
-    return failed(outcome.kind === 'error' ? (reasons[outcome.error.kind] ?? 'rejected') : outcome.kind);
+    return failureOf(outcome);
   }
 }
 
-function failed(reason: ReplicaFailureReason): FailedPage {
+export function failureOf(outcome: RequestFailure): FailedPage {
+  return failed(outcome.kind === 'error' ? (reasons[outcome.error.kind] ?? 'rejected') : outcome.kind);
+}
+
+export function failed(reason: ReplicaFailureReason): FailedPage {
   return { kind: 'failed', reason };
 }
 

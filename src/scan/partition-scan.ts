@@ -6,23 +6,9 @@
  * the listed records instead, because a Get may ask other replicas.
  */
 
-import type { NodeContext } from '../context/node-context.ts';
 import { mapKeyOf } from '../core/bytes.ts';
 import type { AcceptorGroups } from '../core/cluster-map/acceptor-groups.ts';
-import {
-  countIn,
-  lackingGroup,
-  mostResponses,
-  nearestReplicas,
-  type ResponseGroup,
-} from '../core/consistency-level.ts';
-import {
-  notEnoughReplicas,
-  OperationError,
-  type ReplicaFailure,
-  shortfallOf,
-  unmetLevel,
-} from '../core/failure.ts';
+import type { ResponseGroup } from '../core/consistency-level.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import {
   firstOfGroups,
@@ -34,14 +20,21 @@ import {
 } from '../core/layout/key-range.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { isStatusKey } from '../core/linearizable/status-key.ts';
-import { areRegional, isReliable } from '../core/partition-state.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { sleep } from '../env/async.ts';
 import { digestName64 } from '../env/xxhash.ts';
 import type { ReadAmount } from './caller-queues.ts';
-import { completeGroups, exportAdvice } from './core/export-replicas.ts';
 import { joinPages } from './core/joined-pages.ts';
 import type { PageClient, PageCost, PagedRecord, PageRequest, PartitionPage } from './partition-pages.ts';
+import {
+  attemptsMax,
+  newerMap,
+  pauseMs,
+  ReplicaChoice,
+  type ReplicaChoiceDependencies,
+  ReplicaFailures,
+  type Replicas,
+} from './replica-choice.ts';
 
 /** Limits a scan's reads to its caller's quota, and is told what they cost. */
 export interface PageMeter {
@@ -60,10 +53,8 @@ export interface ScannedOwners {
   readonly areVoters?: boolean;
 }
 
-export interface PartitionScanDependencies extends Pick<NodeContext, 'env' | 'layout'> {
+export interface PartitionScanDependencies extends ReplicaChoiceDependencies {
   readonly clientOf: (node: NodeId) => PageClient;
-  /** Returns the nodes that are up, nearest first. */
-  readonly nearest: (nodes: readonly NodeId[]) => readonly NodeId[];
   readonly throttle: Throttle;
 }
 
@@ -106,8 +97,19 @@ export interface ScannedContent<Read> {
 
 export type FoundKey<Read> =
   /** All queried replicas hold this record, or it is the merge of theirs. `record` is set only if it was requested. */
-  | { readonly kind: 'held'; readonly recordKey: Uint8Array; readonly record: Uint8Array | undefined }
+  | {
+      readonly kind: 'held';
+      readonly recordKey: Uint8Array;
+      readonly record: Uint8Array | undefined;
+      /** Set if the row is a folder. `recordKey` is then a live key in it. */
+      readonly folder?: Uint8Array | undefined;
+    }
   | { readonly kind: 'read'; readonly recordKey: Uint8Array; readonly read: Read };
+
+/** Returns the record key that names a row, and after which a scan resumes. */
+export function rowKeyOf(found: FoundKey<unknown>): Uint8Array {
+  return (found.kind === 'held' && found.folder) || found.recordKey;
+}
 
 export interface ScannedPart<Read> {
   /** The keys, in scan order. */
@@ -118,29 +120,19 @@ export interface ScannedPart<Read> {
   readonly bytes: number;
 }
 
-/** The maximum number of attempts to read one part (a batch of keys) of the partition when replicas fail. */
-const attemptsMax = 8;
-const pauseMs = 100;
-/** How long to wait for a new cluster map. A new map normally reaches all nodes in less time than this. */
-const newMapMs = 10_000;
 /** The approximate memory overhead of a key, excluding its bytes and its record. */
 const keyBytes = 200;
 /** The maximum number of concurrent key reads. */
-const readsMax = 32;
+export const readsMax = 32;
 /** For throttling, reading one key from several replicas counts as listing this many records. */
-const recordsPerRead = 20;
-
-type Replicas = readonly [NodeId, ...NodeId[]];
+export const recordsPerRead = 20;
 
 export class PartitionScan<Read> {
   readonly #deps: PartitionScanDependencies;
   readonly #content: ScannedContent<Read>;
   readonly #partition: PartitionId;
-  /** The replicas that have failed, least recent first. They are retried in that order, but only if too few other replicas are up. */
-  readonly #failures = new Map<NodeId, ReplicaFailure['reason']>();
-  readonly #failureCounts = new Map<NodeId, number>();
-  /** The replicas whose latest page said that they may lack writes of this partition. */
-  readonly #lacking = new Set<NodeId>();
+  readonly #failures = new ReplicaFailures();
+  readonly #choice: ReplicaChoice;
   /** True once the Merkle roots have differed. Later parts skip the comparison, because the roots probably still differ. */
   #differs = false;
 
@@ -148,20 +140,21 @@ export class PartitionScan<Read> {
     this.#deps = deps;
     this.#content = content;
     this.#partition = partition;
+    this.#choice = new ReplicaChoice(deps, this.#failures, content.replicas);
   }
 
   /** Returns the first part of a range. Rejects with OperationError, or with an error from `read`. */
   async next(range: RecordRange): Promise<ScannedPart<Read>> {
     for (let attempt = 1; ; attempt++) {
       const owners = this.#content.ownersOf(this.#partition);
-      if (this.#groupsOf(owners).length === 0 && this.#content.replicas?.allowsIncomplete === true)
+      if (this.#choice.groupsOf(owners).length === 0 && this.#content.replicas?.allowsIncomplete === true)
         return { found: [], through: undefined, bytes: 0 };
-      const replicas = this.#choose(owners);
+      const replicas = this.#choice.choose(owners);
       const part = await this.#read(owners, replicas, range);
       if (typeof part !== 'string')
         return this.#content.groups === true ? { ...part, ...firstOfGroups(part.found, part.through) } : part;
-      if (attempt === attemptsMax) throw this.#failure(owners);
-      if (part === 'other-map') await this.#newerMap(owners);
+      if (attempt === attemptsMax) throw this.#choice.failure(owners);
+      if (part === 'other-map') await newerMap(this.#deps, owners.mapVersion);
       else if (this.#needsPause(replicas)) await sleep(this.#deps.env.timers, pauseMs * attempt);
     }
   }
@@ -169,56 +162,8 @@ export class PartitionScan<Read> {
   /** A new replica is tried immediately. One that has failed gets time to recover, because it may be overloaded or still connecting. */
   #needsPause(asked: Replicas): boolean {
     if (this.#content.replicas?.allowsIncomplete === true) return true;
-    const next = this.#choose(this.#content.ownersOf(this.#partition));
+    const next = this.#choice.choose(this.#content.ownersOf(this.#partition));
     return next.every((replica) => asked.includes(replica) || this.#failures.has(replica));
-  }
-
-  /** Returns the responses that this scan needs, given what it has learned about the replicas. */
-  #groupsOf({ groups, areVoters }: ScannedOwners): readonly ResponseGroup[] {
-    const { replicas } = this.#content;
-    if (replicas?.allowsIncomplete !== true) {
-      const acceptsAny = replicas === undefined && areVoters === true;
-      return this.#lacking.size === 0 || acceptsAny
-        ? groups
-        : completeGroups(groups, this.#isLacking, this.#isUp);
-    }
-    const up = groups.flatMap(({ nodes }) => nodes).filter(this.#isUp);
-    const working = up.filter((node) => (this.#failureCounts.get(node) ?? 0) < attemptsMax / 2);
-    const nodes = working.length > 0 ? working : up;
-    return nodes.length === 0 ? [] : [{ nodes, responses: nodes.length }];
-  }
-
-  readonly #isLacking = (node: NodeId): boolean => this.#lacking.has(node);
-  readonly #isUp = (node: NodeId): boolean => this.#deps.nearest([node]).length > 0;
-
-  /** Throws OperationError if too few replicas are up. */
-  #choose(owners: ScannedOwners): Replicas {
-    const groups = this.#groupsOf(owners);
-    const [first] = groups;
-    const nodes =
-      first !== undefined && groups.length === 1
-        ? first.nodes
-        : [...new Set(groups.flatMap((group) => group.nodes))];
-    const up = this.#deps.nearest(nodes);
-    const hasFailed = (node: NodeId): boolean => this.#failures.has(node);
-    const ordered =
-      this.#failures.size === 0
-        ? up
-        : [
-            ...up.filter((node) => !hasFailed(node)),
-            ...[...this.#failures.keys()].filter((node) => up.includes(node)),
-          ];
-    const chosen = nearestReplicas(groups, ordered);
-    if (chosen !== undefined && chosen.length > 0) return chosen as unknown as Replicas;
-    // An empty `groups` means that the partition currently has no replicas.
-    const nobody = { kind: 'not-enough-replicas', required: 1, alive: 0 } as const;
-    const lacking = lackingGroup(groups, this.#isUp);
-    if (lacking === undefined) throw new OperationError(nobody);
-    const advice =
-      this.#content.replicas !== undefined || this.#lacking.size > 0
-        ? exportAdvice(lacking, this.#isLacking, this.#isUp)
-        : undefined;
-    throw notEnoughReplicas(lacking, countIn(lacking, this.#isUp), advice);
   }
 
   async #read(
@@ -285,29 +230,22 @@ export class PartitionScan<Read> {
     for (const [at, response] of responses.entries()) {
       const replica = replicas[at] as NodeId;
       if (response.kind === 'failed') {
-        const isRepeated = this.#failures.delete(replica) && response.reason !== 'wrong-layout';
+        const isRepeated = this.#failures.has(replica) && response.reason !== 'wrong-layout';
         if (isRepeated) this.#content.witnesses?.drop(replica, 'failed to list its keys');
-        this.#failures.set(replica, response.reason);
-        this.#failureCounts.set(replica, (this.#failureCounts.get(replica) ?? 0) + 1);
+        this.#failures.add(replica, response.reason);
       } else if (hasCorruptRecord(response.page) && !this.#failures.has(replica)) {
         // Prefer another replica. If no other replica is available, a later attempt accepts this replica's
         // page.
-        this.#failures.set(replica, 'record-corrupt');
+        this.#failures.reasons.set(replica, 'record-corrupt');
       } else pages.push(response.page);
     }
     if (responses.some((response) => response.kind === 'failed' && response.reason === 'wrong-layout'))
       return 'other-map';
     if (pages.length < replicas.length) return 'failed';
     if (this.#content.replicas?.allowsIncomplete !== true) {
-      const isRegional = areRegional(owners.groups);
-      for (const [at, { state = 'complete' }] of pages.entries()) {
-        const counts =
-          this.#content.replicas === undefined ? isReliable(state, isRegional) : state === 'complete';
-        if (counts) this.#lacking.delete(replicas[at] as NodeId);
-        else this.#lacking.add(replicas[at] as NodeId);
-      }
-      const isAsked = (node: NodeId): boolean => replicas.includes(node);
-      if (lackingGroup(this.#groupsOf(owners), isAsked) !== undefined) return 'failed';
+      for (const [at, { state }] of pages.entries())
+        this.#choice.noteState(owners, replicas[at] as NodeId, state);
+      if (!this.#choice.isMetBy(owners, replicas)) return 'failed';
     }
     return pages as [PartitionPage, ...PartitionPage[]];
   }
@@ -364,26 +302,6 @@ export class PartitionScan<Read> {
       );
     }
     return { found: found.filter((key) => key !== undefined), through, bytes: bytesOf(first) };
-  }
-
-  async #newerMap({ mapVersion }: ScannedOwners): Promise<void> {
-    // Wait for the next cluster map, with a timeout. The map may never arrive, because this node may already be up to date or the
-    // peer may have reverted to its old map.
-    await Promise.race([this.#deps.layout.reached(mapVersion + 1), sleep(this.#deps.env.timers, newMapMs)]);
-  }
-
-  #failure(owners: ScannedOwners): OperationError {
-    const groups = this.#groupsOf(owners);
-    const failures = [...this.#failures].map(([node, reason]) => ({ node, reason }));
-    const replicas = new Set(groups.flatMap(({ nodes }) => nodes));
-    const isIntact = (node: NodeId): boolean => !this.#failures.has(node);
-    const lacking = lackingGroup(groups, isIntact);
-    const shortfall =
-      lacking?.region === undefined
-        ? { required: mostResponses(groups), answered: [...replicas].filter(isIntact).length }
-        : shortfallOf(lacking, countIn(lacking, isIntact));
-    const alive = this.#deps.nearest([...replicas]).length;
-    return unmetLevel({ outcome: 'not-a-write', ...shortfall, alive, failures });
   }
 }
 

@@ -2,7 +2,8 @@
 
 import type { Strength } from '../core/consistency-level.ts';
 import { type PartitionId, partitionId } from '../core/identity.ts';
-import { type RecordRange, rangeAfter } from '../core/layout/key-range.ts';
+import { fractionDone, type RecordRange, rangeAfter } from '../core/layout/key-range.ts';
+import type { FolderRule } from './core/folders.ts';
 import type { ScanPosition } from './core/resume-token.ts';
 import { pageRecordsMax } from './partition-pages.ts';
 import {
@@ -24,19 +25,35 @@ export interface RangeScanOptions<Read> extends Omit<ScannedContent<Read>, 'reco
 
 /** A possibly empty batch of keys, in order. */
 export interface FoundKeys<Read> {
-  readonly partition: PartitionId;
+  /** Set if the scan reads partition by partition. */
+  readonly partition: PartitionId | undefined;
   readonly found: readonly FoundKey<Read>[];
   /** The position after these keys, or `undefined` at the end of the scan. */
   readonly next: ScanPosition | undefined;
+  /** An estimate of how much of the range precedes `next`, from 0 to 1. */
+  readonly fraction: number;
 }
 
+export interface BucketScanOptions<Read> extends Omit<RangeScanOptions<Read>, 'ownersOf'> {
+  /** Reads partition by partition, which is faster for all records of a bucket. `groups`, `witnesses` and `replicas` require it. */
+  readonly byPartition?: boolean | undefined;
+  /** Returns one row for each folder instead of its keys. */
+  readonly folders?: FolderRule | undefined;
+  /** With `folders`, skips the keys outside these ranges, which must not overlap. */
+  readonly within?: readonly RecordRange[] | undefined;
+}
+
+/**
+ * Scans a range in byte order, except with `byPartition`, and until the cluster is upgraded. Rejects with OperationError, or with an
+ * error from `read`. The batches that were already yielded remain valid, and any node can resume the scan from their `next`.
+ */
 export type ScanBucket = <Read>(
   bucket: string,
   strength: Strength,
-  options: Omit<RangeScanOptions<Read>, 'ownersOf'>,
+  options: BucketScanOptions<Read>,
 ) => AsyncGenerator<FoundKeys<Read>, void, undefined>;
 
-export const scanStart: ScanPosition = { partition: partitionId(0), after: undefined };
+export const scanStart: ScanPosition = { partition: undefined, after: undefined };
 
 /** The initial and maximum number of partitions that are read concurrently. */
 const aheadMin = 2;
@@ -127,9 +144,10 @@ export async function* scanRange<Read>(
 ): AsyncGenerator<FoundKeys<Read>, void, undefined> {
   const { range, partition: only, limit = pageRecordsMax } = options;
   const last = only ?? partitionId(partitions - 1);
+  const { partition: resumed = partitionId(0), after } = options.from;
   const from =
-    only === undefined || options.from.partition >= only
-      ? options.from
+    only === undefined || resumed >= only
+      ? { partition: resumed, after }
       : { partition: only, after: undefined };
   let recordsMax = Math.min(options.groups === true ? groupRecordsMax : pageRecordsMax, limit);
   const content = { ...options, recordsMax: () => recordsMax };
@@ -158,7 +176,7 @@ export async function* scanRange<Read>(
     if (ahead.length <= width >> 1) while (hasRoom() && following <= last) begin();
     const reading = ahead.shift();
     // The scan resumed at the very end of the range.
-    if (reading === undefined) return yield { partition: last, found: [], next: undefined };
+    if (reading === undefined) return yield { partition: last, found: [], next: undefined, fraction: 1 };
     const { partition, scan } = reading;
     let keys = 0;
     let part = await reading.first();
@@ -166,7 +184,8 @@ export async function* scanRange<Read>(
     seen.bytes += part.bytes;
     while (part.through !== undefined) {
       keys += part.found.length;
-      yield { partition, found: part.found, next: { partition, after: part.through } };
+      const fraction = fractionDone(range, partition, partitions);
+      yield { partition, found: part.found, next: { partition, after: part.through }, fraction };
       const skipsGroups = options.groups === true && part.found.length > 0;
       recordsMax = Math.min(skipsGroups ? groupRecordsMax : pageRecordsMax, recordsMax * pageGrowth);
       part = await scan.next(rangeAfter(range, part.through));
@@ -179,7 +198,8 @@ export async function* scanRange<Read>(
     width = Math.max(aheadMin, Math.min(widthMax, fitting, wanted, options.meter?.pagesPerStep ?? wanted));
     const isLast = partition === last;
     const next = isLast ? undefined : { partition: partitionId(partition + 1), after: undefined };
-    yield { partition, found: part.found, next };
+    const fraction = next === undefined ? 1 : fractionDone(range, next.partition, partitions);
+    yield { partition, found: part.found, next, fraction };
     if (isLast) return;
   }
 }

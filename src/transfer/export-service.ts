@@ -147,6 +147,7 @@ function exportOf(
     resumeToken: unboundToken(resumeToken, founding),
     // The prefix prevents a Scan token for the same range from being used to resume an export.
     target: Buffer.concat([Buffer.from('export '), ExportRequest.encode(target).finish()]),
+    byPartition: true,
     records: true,
     // A replica would otherwise omit the keys that have expired on its own clock.
     withDeleted: true,

@@ -45,6 +45,7 @@ export async function withAvailableLease(
       range: { from: lease.recordKey, to: successorOf(lease.recordKey) },
       partition: partitionOf(tokenOf(hash64, lease.recordKey), partitions),
       from: scanStart,
+      byPartition: true,
       records: true,
       withDeleted: true,
       replicas: replicaMerge(bucket, true),

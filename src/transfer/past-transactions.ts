@@ -22,6 +22,7 @@ export async function hasHadTransactions(
     {
       range: statusKeyRange(bucket),
       from: scanStart,
+      byPartition: true,
       records: false,
       withDeleted: false,
       // A status record is the first key of its group, so the scan can skip the keys of clients that use the same groups.

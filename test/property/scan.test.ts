@@ -103,7 +103,7 @@ test('a scan returns majority-held values once and in order despite interruption
             for await (const part of scan) {
               for (const key of part.found) {
                 const record = key.kind === 'read' ? key.read : key.record?.[0];
-                found.push([part.partition, key.recordKey[0] as number, record]);
+                found.push([part.partition as number, key.recordKey[0] as number, record]);
               }
               from = part.next;
               // Interrupt the scan, and resume after this part.

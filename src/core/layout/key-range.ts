@@ -99,10 +99,10 @@ export function endOfRange({ from, to, reverse }: RecordRange): Uint8Array {
 }
 
 /** Returns the exclusive upper bound of a prefix. The bound always exists, because the byte after the bucket name is never 0xff. */
-function prefixEnd(recordKey: Uint8Array): Uint8Array {
+export function prefixEnd(recordKey: Uint8Array): Uint8Array {
   let length = recordKey.length;
   while (recordKey[length - 1] === 0xff) length--;
-  const behind = recordKey.slice(0, length);
+  const behind = new Uint8Array(recordKey.subarray(0, length));
   behind[length - 1] = (behind[length - 1] as number) + 1;
   return behind;
 }

@@ -59,6 +59,10 @@ export function decodeContent(bytes: Uint8Array): KeyContent {
   return { kind: 'merged', fields };
 }
 
+export function isPlainContent(bytes: Uint8Array): boolean {
+  return bytes[0] === plain;
+}
+
 export type ContentChange = Change | TotalChange;
 
 export type UpdatedContent =

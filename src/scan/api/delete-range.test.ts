@@ -66,6 +66,7 @@ const nothing: FoundKeys<never> = {
   partition: partitionId(0),
   found: [],
   next: { partition: partitionId(1), after: undefined },
+  fraction: 0.25,
 };
 
 test('scans at QUORUM, or at the read level of the bucket if that is stronger', async () => {
@@ -115,12 +116,11 @@ test('a canceled deletion stops even if it finds no keys or too few replicas res
   expect(failing.scans).toBe(3);
 });
 
-test('progress within a group is unknown until the deletion ends', async () => {
+test('reports the progress of its scan', async () => {
   const parts: Scan = async function* () {
     yield nothing;
-    yield { ...nothing, next: undefined };
+    yield { ...nothing, next: undefined, fraction: 1 };
   };
-  expect((await new Deletion().run({ group: Buffer.from('g') }, parts)).progress).toEqual([0, 1]);
   expect((await new Deletion().run({}, parts)).progress).toEqual([0.25, 1]);
 });
 

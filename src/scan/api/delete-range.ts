@@ -12,7 +12,6 @@ import {
   type Strength,
 } from '../../core/consistency-level.ts';
 import { grouped, invalid } from '../../core/failure.ts';
-import { fractionDone } from '../../core/layout/key-range.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { sleep } from '../../env/async.ts';
@@ -146,6 +145,7 @@ class RangeDeletion {
     const strength: Strength = { kind: 'level', level: readLevelOf(this.#range) };
     const width = level === 'each-quorum' ? distantDeletesMax : deletesMax;
     let from = scanStart;
+    let done = 0;
     for (let attempt = 1; !this.#run.signal.aborted; attempt++) {
       try {
         const read = (recordKey: Uint8Array): Promise<GetResponse | undefined> =>
@@ -158,15 +158,16 @@ class RangeDeletion {
           read,
           meter,
         });
-        for await (const { partition, found, next } of keys) {
+        for await (const { found, next, fraction } of keys) {
           if (this.#run.signal.aborted) return;
           for (let at = 0; at < found.length; at += width) {
             if (this.#run.signal.aborted) return;
             await Promise.all(found.slice(at, at + width).map((key) => this.#delete(key)));
-            this.#report(fractionDone(range, partition, scans.partitions));
+            this.#report(done);
           }
           this.#requireBucket();
-          this.#report(next === undefined ? 1 : fractionDone(range, next.partition, scans.partitions));
+          done = fraction;
+          this.#report(done);
           if (next === undefined) return;
           from = next;
           attempt = 1;

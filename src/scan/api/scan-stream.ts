@@ -3,7 +3,7 @@
 import type { Strength } from '../../core/consistency-level.ts';
 import { OperationError } from '../../core/failure.ts';
 import { partitionId } from '../../core/identity.ts';
-import { endOfGroup, endOfRange, fractionDone } from '../../core/layout/key-range.ts';
+import { endOfGroup, endOfRange } from '../../core/layout/key-range.ts';
 import type { Env } from '../../env/env.ts';
 import type { StreamingCall } from '../../grpc-server/service.ts';
 import { itemStatusOfError, reasonText, StatusError } from '../../grpc-server/status.ts';
@@ -12,8 +12,8 @@ import { confirmedError } from '../../key-value/named-key.ts';
 import type { OperationDependencies } from '../../key-value/operation.ts';
 import { strengthText } from '../../key-value/request-options.ts';
 import type { ScanPosition, ScanTokens } from '../core/resume-token.ts';
-import type { FoundKey, ScannedContent } from '../partition-scan.ts';
-import { type ScanBucket, scanStart } from '../range-scan.ts';
+import { type FoundKey, rowKeyOf } from '../partition-scan.ts';
+import { type BucketScanOptions, type ScanBucket, scanStart } from '../range-scan.ts';
 import type { NamedRange } from './named-range.ts';
 import { ScanMeter } from './scan-meter.ts';
 
@@ -44,8 +44,16 @@ export interface FoundMessage<Row> {
 
 export interface ScanStreamOptions<Read, Row, Response>
   extends Pick<
-    ScannedContent<Read>,
-    'records' | 'withDeleted' | 'groups' | 'witnesses' | 'replicas' | 'read'
+    BucketScanOptions<Read>,
+    | 'byPartition'
+    | 'folders'
+    | 'within'
+    | 'records'
+    | 'withDeleted'
+    | 'groups'
+    | 'witnesses'
+    | 'replicas'
+    | 'read'
   > {
   readonly named: NamedRange;
   readonly strength: Strength;
@@ -136,6 +144,7 @@ class FoundStream<Read, Row, Response> {
   #rows: Row[] = [];
   #bytes = 0;
   #sentMs: number;
+  #fraction = 0;
 
   /** Throws OperationError if the resume token belongs to a different scan. */
   constructor(
@@ -187,24 +196,30 @@ class FoundStream<Read, Row, Response> {
       groups,
       witnesses,
       replicas: this.#options.replicas,
+      byPartition: this.#options.byPartition,
+      folders: this.#options.folders,
+      within: this.#options.within,
       meter: this.#meter,
       read,
       limit: this.#options.isFiltered === true ? undefined : limit,
     });
-    for await (const { partition, found, next } of keys) {
+    for await (const { partition, found, next, fraction } of keys) {
+      // A message in the middle of the last batch must not claim that the scan is complete.
+      if (next !== undefined) this.#fraction = fraction;
       for (const key of found) {
         const made = this.#options.rowOf(key);
         const row = made instanceof Promise ? await made : made;
         if (row !== undefined) this.#add(row);
-        this.#position = { partition, after: groups === true ? endOfGroup(key.recordKey) : key.recordKey };
+        const skipsGroup = groups === true && partition !== undefined;
+        this.#position = { partition, after: skipsGroup ? endOfGroup(key.recordKey) : rowKeyOf(key) };
         if (row?.row !== undefined) setRowToken?.(row.row, this.#token());
         const isAtLimit = this.#total.rows === rowsMax;
         if (isAtLimit || this.#isFull) await this.#send(false);
         if (isAtLimit || this.#call.cancelled) return !this.#call.cancelled;
       }
       // Resuming from the final token returns no rows.
-      const position = next ?? { partition: partitionId(partitions - 1), after: endOfRange(range) };
-      this.#position = position;
+      const last = partition === undefined ? undefined : partitionId(partitions - 1);
+      this.#position = next ?? { partition: last, after: endOfRange(range) };
       if (next === undefined) break;
       if (this.#isDue) await this.#send(false);
       await this.#meter.pace(this.#keepsWaiting);
@@ -251,10 +266,9 @@ class FoundStream<Read, Row, Response> {
 
   /** Sends a message and waits for flow control. */
   async #send(done: boolean): Promise<void> {
-    const { named, messageOf } = this.#options;
-    const { range } = named;
+    const { messageOf } = this.#options;
     const { rows, bytes } = this.#total;
-    const fraction = done ? 1 : fractionDone(range, this.#position.partition, this.#scans.partitions);
+    const fraction = done ? 1 : this.#fraction;
     const message = {
       rows: this.#rows,
       resumeToken: this.#token(),

@@ -1,8 +1,8 @@
 import type { Strength } from '../../core/consistency-level.ts';
-import { invalid } from '../../core/failure.ts';
-import { groupsOf, isWithinKeyGroup } from '../../core/layout/key-range.ts';
+import { invalid, OperationError, tooLarge } from '../../core/failure.ts';
+import { allKeys, groupsOf, type RecordRange, recordRangeOf } from '../../core/layout/key-range.ts';
 import { type RecordName, splitRecordKey } from '../../core/layout/record-key.ts';
-import { type Permission, rangeTarget } from '../../core/permission.ts';
+import { keyTarget, type Permission, rangeTarget } from '../../core/permission.ts';
 import {
   ScanRequest_Content as Content,
   GetResponse,
@@ -12,6 +12,7 @@ import {
   type ScanRow,
 } from '../../gen/kindred/v1/kv.ts';
 import { ConflictMode, ReadOptions } from '../../gen/kindred/v1/types.ts';
+import type { CallerRights } from '../../grpc-server/core/caller-rights.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import type { StreamingCall } from '../../grpc-server/service.ts';
 import { conflictModeOf } from '../../key-value/get.ts';
@@ -19,8 +20,10 @@ import { checkReadOptions } from '../../key-value/linearizable/linearizable-opti
 import type { OperationDependencies } from '../../key-value/operation.ts';
 import { choiceOf, strengthOf } from '../../key-value/request-options.ts';
 import { agreedMicros } from '../../key-value/request-time.ts';
+import { delimiterBytesMax, type FolderRule, isEmptyRange, overlapOf } from '../core/folders.ts';
 import type { FoundKey } from '../partition-scan.ts';
 import { type NamedRange, namedRange } from './named-range.ts';
+import { readableRanges } from './readable-ranges.ts';
 import { ScanResponses } from './scan-responses.ts';
 import {
   type FoundRow,
@@ -30,10 +33,14 @@ import {
   serveScan,
 } from './scan-stream.ts';
 
-/** A caller that may read the keys under a prefix may also list them. */
+/** A caller that may read the keys under a prefix may also list them. With a delimiter, the scan checks the permissions itself. */
 export const scanPermission: Permission<ScanRequest> = {
   verb: 'read',
   on: ({ range }) => rangeTarget(range),
+  or: ({ range, delimiter }) =>
+    delimiter?.length
+      ? { verb: 'read', target: { kind: 'anything', bucket: range?.bucket || 'default' } }
+      : undefined,
 };
 
 const contents = {
@@ -50,7 +57,9 @@ export async function scan(
   call: StreamingCall<ScanResponse>,
   node: ScanningNode,
 ): Promise<void> {
-  await serveScan('Scan', request.range?.bucket || 'default', call, node, () => scanOf(request, node));
+  await serveScan('Scan', request.range?.bucket || 'default', call, node, () =>
+    scanOf(request, node, call.rights),
+  );
 }
 
 const linearizable: Strength = { kind: 'level', level: 'linearizable' };
@@ -58,12 +67,16 @@ const linearizable: Strength = { kind: 'level', level: 'linearizable' };
 function scanOf(
   request: ScanRequest,
   node: OperationDependencies,
+  rights: CallerRights | undefined,
 ): ScanStreamOptions<GetResponse, ScanRow, ScanResponse> {
   const { options, resumeToken, limit, conflictsOnly = false } = request;
   const content = choiceOf(contents, request.content, 'content', 'content mode') ?? 'keys';
   const keys = namedRange(request.range, node.buckets, node.limits);
-  const named = content === 'groups' ? groupsOnly(request, keys) : directed(keys, request.reverse);
-  const { bucket } = named;
+  const { bucket } = keys;
+  const range = content === 'groups' ? groupsOnly(request, keys) : keys.range;
+  const named = { bucket, range: request.reverse ? { ...range, reverse: true } : range };
+  const delimiter = request.delimiter?.length ? request.delimiter : undefined;
+  const folders = foldersOf(request, content, bucket.name);
   checkOptions(options);
   agreedMicros(node);
   const isLinearizable = bucket.conflictPolicy === 'linearizable';
@@ -74,12 +87,20 @@ function scanOf(
     reverse: request.reverse,
     // An explicit `false` must not change the encoding, because it describes the same scan.
     conflictsOnly: conflictsOnly || undefined,
+    delimiter,
   });
   const omitData = content !== 'versions' || options?.omitData === true;
   const readOptions = ReadOptions.create({ ...options, omitData });
   if (conflictsOnly) readOptions.onConflict = ConflictMode.CONFLICT_MODE_RETURN_ALL;
+  const reported = new Set<string>();
   const responses = new ScanResponses(bucket, readOptions, node);
-  const rowOf = (found: FoundKey<GetResponse>): ScannedRow => rowFor(found, content, responses);
+  const rowOf = (found: FoundKey<GetResponse>): ScannedRow => {
+    // The caller's permissions can shrink during the call, which `scanPermission` doesn't notice with a delimiter.
+    const rejection =
+      delimiter && rights?.rejection('read', keyTarget(splitRecordKey(found.recordKey)), reported);
+    if (rejection !== undefined) throw new OperationError(rejection);
+    return rowFor(found, content, responses);
+  };
   return {
     named,
     strength: isLinearizable ? linearizable : strengthOf(options?.strength, bucket, 'read'),
@@ -90,6 +111,8 @@ function scanOf(
     records: content === 'versions' || (conflictsOnly && !isLinearizable),
     withDeleted: false,
     groups: content === 'groups',
+    folders,
+    within: delimiter && rights && readableParts(request, named, rights),
     read: (recordKey) => responses.read(recordKey),
     rowOf: conflictsOnly ? (found) => rowIf(responses.isConflict(found), found, rowOf) : rowOf,
     setRowToken: request.rowTokens === true ? setRowToken : undefined,
@@ -117,10 +140,13 @@ function rowFor(
   content: keyof typeof contents,
   responses: ScanResponses,
 ): ScannedRow {
-  const key = splitRecordKey(found.recordKey);
+  const folder = found.kind === 'held' ? found.folder : undefined;
+  const key = splitRecordKey(folder ?? found.recordKey);
   if (content === 'groups')
     return { row: { key: { ...key, groupKey: noBytes }, result: undefined }, bytes: key.group?.length ?? 0 };
   const bytes = key.key.length + (key.groupKey?.length ?? 0);
+  if (content === 'count') return { row: undefined, bytes };
+  if (folder !== undefined) return { row: { key, result: undefined, folder: true }, bytes };
   if (content === 'versions') {
     const result = responses.of(found);
     // Await only results that are promises, because a promise per row would be too expensive.
@@ -128,31 +154,55 @@ function rowFor(
       ? result.then((read) => rowWithVersions(key, bytes, found, read))
       : rowWithVersions(key, bytes, found, result);
   }
-  return { row: content === 'count' ? undefined : { key, result: undefined }, bytes };
+  return { row: { key, result: undefined }, bytes };
 }
 
-function groupsOnly({ range, reverse, conflictsOnly }: ScanRequest, { bucket }: NamedRange): NamedRange {
+function groupsOnly({ range, conflictsOnly }: ScanRequest, { bucket }: NamedRange): RecordRange {
   const { group, prefix, start, end } = range ?? {};
   if (conflictsOnly === true)
     throw invalid('conflicts_only', 'must be false when listing groups, because only keys have siblings');
-  if (reverse)
-    throw invalid(
-      'reverse',
-      'must be false when listing groups, because groups are not returned in sorted order',
-    );
   if (group !== undefined || [prefix, start, end].some((bound) => bound !== undefined && bound.length > 0))
     throw invalid('range', 'must specify only a bucket when listing groups');
-  return { bucket, range: groupsOf(bucket.name) };
+  return groupsOf(bucket.name);
 }
 
-function directed(named: NamedRange, reverse: boolean): NamedRange {
-  if (!reverse) return named;
-  if (!isWithinKeyGroup(named.range))
+function foldersOf(
+  { range, delimiter = noBytes, conflictsOnly }: ScanRequest,
+  content: keyof typeof contents,
+  bucket: string,
+): FolderRule | undefined {
+  const { length } = delimiter;
+  if (length === 0 && content !== 'groups') return undefined;
+  if (length > delimiterBytesMax) throw tooLarge('delimiter', length, delimiterBytesMax);
+  if (length > 0 && content === 'groups')
     throw invalid(
-      'reverse',
-      'requires range.group, because only the keys within a group are returned in sorted order',
+      'delimiter',
+      'must be empty when listing groups; to list groups and folders together, use CONTENT_KEYS',
     );
-  return { ...named, range: { ...named.range, reverse } };
+  if (conflictsOnly === true)
+    throw invalid('delimiter', 'must be empty with conflicts_only, because only keys have siblings');
+  const { from } = recordRangeOf(bucket, {
+    ...allKeys,
+    group: range?.group,
+    prefix: range?.prefix ?? noBytes,
+  });
+  return { offset: from.length, delimiter };
+}
+
+/** Returns `undefined` if the caller may read the whole range. Throws OperationError if it may read none of it. */
+function readableParts(
+  request: ScanRequest,
+  { bucket, range }: NamedRange,
+  rights: CallerRights,
+): readonly RecordRange[] | undefined {
+  const target = rangeTarget(request.range);
+  if (rights.allows('read', target)) return undefined;
+  const parts = readableRanges(rights.grants(), bucket.name).filter(
+    (part) => !isEmptyRange(overlapOf(range, part)),
+  );
+  const rejection = parts.length === 0 ? rights.rejection('read', target) : undefined;
+  if (rejection !== undefined) throw new OperationError(rejection);
+  return parts;
 }
 
 function rowWithVersions(

@@ -1,21 +1,22 @@
 /**
- * A scan's resume token. It identifies a partition and a record key, but no node. Partitions never change, so the token is valid on
- * every node and across membership changes. Its payload (see stream-tokens.ts):
+ * A scan's resume token. It identifies a record key, and for a scan by partition also the partition, but no node. It is therefore valid
+ * on every node and across membership changes. Its payload (see stream-tokens.ts):
  *
- *     varint      partition
+ *     varint      partition, or 65,536 in a scan in byte order
  *     varint      rows returned so far
  *     varint      bytes of their keys and values
- *     varint length, record key                  the last key scanned in the partition, or empty
+ *     varint length, record key                  the last key or folder that was scanned, or empty
  */
 
 import { MalformedError } from '../../core/binary.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
 import type { StreamTokens, TokenForm } from './stream-tokens.ts';
 
-/** A position in scan order, which is by partition and then by record key. */
+/** A position in a scan. */
 export interface ScanPosition {
-  readonly partition: PartitionId;
-  /** The last record key scanned in the partition, if any. */
+  /** Set once a scan has begun to read partition by partition. It then continues in that order. */
+  readonly partition: PartitionId | undefined;
+  /** The last record key or folder that was scanned, if any. With a partition, it is the last one in that partition. */
   readonly after: Uint8Array | undefined;
 }
 
@@ -29,6 +30,7 @@ export interface ScanState {
 export type ScanTokens = StreamTokens<ScanState>;
 
 const noBytes = new Uint8Array(0);
+const inByteOrder = 65_536;
 
 export function scanTokenForm(partitions: number): TokenForm<ScanState> {
   return {
@@ -36,7 +38,7 @@ export function scanTokenForm(partitions: number): TokenForm<ScanState> {
     bytesMax: 2_048,
     write({ position, rows, bytes }, sink) {
       const after = position.after ?? noBytes;
-      sink.varint(position.partition);
+      sink.varint(position.partition ?? inByteOrder);
       sink.varint(rows);
       sink.varint(bytes);
       sink.varint(after.length);
@@ -47,9 +49,10 @@ export function scanTokenForm(partitions: number): TokenForm<ScanState> {
       const rows = reader.varint();
       const bytes = reader.varint();
       const after = reader.view(reader.varint());
-      if (partition >= partitions) throw new MalformedError('partition is out of range');
+      if (partition >= partitions && partition !== inByteOrder)
+        throw new MalformedError('partition is out of range');
       const position = {
-        partition: partitionId(partition),
+        partition: partition === inByteOrder ? undefined : partitionId(partition),
         after: after.length === 0 ? undefined : after.slice(),
       };
       return { position, rows, bytes };

@@ -143,9 +143,13 @@ export class GroupCommit implements DiskLoad {
   /**
    * Queues an operation. With `sync`, it resolves after the fsync. Without `sync`, it resolves once the operation would survive a
    * process crash. After an EngineError, the outcome is unknown and all later writes fail with the same error. Operations in the
-   * same batch share one promise.
+   * same batch share one promise. `paired` is atomic with `operation`.
    */
-  write(operation: EngineOperation, { sync, isRecorded }: WriteOptions): Promise<void> {
+  write(
+    operation: EngineOperation,
+    { sync, isRecorded }: WriteOptions,
+    paired?: EngineOperation,
+  ): Promise<void> {
     const rejected = this.#failure ?? this.#ended;
     if (rejected !== undefined) return Promise.reject(rejected);
     const batch = this.#openBatch();
@@ -157,6 +161,7 @@ export class GroupCommit implements DiskLoad {
       this.#env.timers.endOfTick(() => void this.#writeBatches());
     }
     this.#append(batch, operation);
+    if (paired !== undefined) this.#append(batch, paired);
     return batch.done.promise;
   }
 

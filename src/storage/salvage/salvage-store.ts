@@ -21,6 +21,7 @@ import { engineError } from '../engines/engine-failure.ts';
 import { usesLevelDb, usesRocksDb } from '../migration/library-switch.ts';
 import { putEntry } from '../migration/raw-identity.ts';
 import { IdentityError } from '../stores/identity-format.ts';
+import { keyIndexPrefix } from '../stores/key-index.ts';
 import { openValue } from '../value-envelope.ts';
 import { btreeSource } from './btree-source.ts';
 import { rocksDbSource } from './rocksdb-source.ts';
@@ -205,12 +206,13 @@ async function copyEntries(
 }
 
 /**
- * Merkle trees and completed exchanges would vouch for records that are gone. The node builds them again. With their fences, several
+ * Merkle trees, the key index and completed exchanges would vouch for records that are gone. The node builds them again. With their fences, several
  * copies that keep stale records would reject each other.
  */
 function describesRecords([first, second]: Uint8Array, dropsFences: boolean): boolean {
   return (
     first === prefix.tree ||
+    first === keyIndexPrefix ||
     (first === prefix.exchange && (second === 0x01 || (dropsFences && second === 0x02)))
   );
 }

@@ -7,7 +7,7 @@
 
 import { assert } from '../../core/assert.ts';
 import { allocateBytes } from '../../core/byte-slab.ts';
-import { mapKeyOf, successorOf } from '../../core/bytes.ts';
+import { compareBytes, mapKeyOf, successorOf } from '../../core/bytes.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import { recordKeysOf } from '../../core/layout/record-key.ts';
 import { yieldToEventLoop } from '../../env/async.ts';
@@ -19,6 +19,7 @@ import { GroupCommit } from '../engines/group-commit.ts';
 import { removeRange } from '../remove-range.ts';
 import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
 import { entryBlocks } from './entry-blocks.ts';
+import type { KeyIndex } from './key-index.ts';
 import { ReadFailures } from './read-failures.ts';
 import type { StoreDependencies } from './store-dependencies.ts';
 
@@ -47,11 +48,14 @@ export interface StoredPage {
   readonly next: Uint8Array | undefined;
 }
 
+type IndexWriter = Pick<KeyIndex, 'writing' | 'removing'>;
+
 const absent: StoredRead = { kind: 'absent' };
 const corrupt: StoredRead = { kind: 'corrupt' };
 const headerLength = 3;
 /** The number of entries after which an iterator yields to the event loop. */
 const entriesPerTick = 64;
+const keysPerBlock = 1_024;
 const corruptKeysMax = 10_000;
 
 export class RecordStore {
@@ -60,13 +64,15 @@ export class RecordStore {
   readonly #crc32: Crc32;
   readonly #env: Env;
   readonly #commit: GroupCommit;
+  readonly #index: IndexWriter | undefined;
   readonly #corruptionListeners: ((recordKey: Uint8Array) => void)[] = [];
   readonly #slowReads = new SlowReads(diskReadCount);
   #corruptReads = 0;
   /** The engine keys of corrupt records that have not been replaced yet. */
   readonly #corruptKeys = new Set<string>();
 
-  constructor(deps: StoreDependencies) {
+  constructor(deps: StoreDependencies, index?: IndexWriter) {
+    this.#index = index;
     this.#engine = deps.engine;
     this.#crc32 = deps.crc32;
     this.#env = deps.env;
@@ -125,18 +131,21 @@ export class RecordStore {
   /**
    * Writes a record. With `sync`, it resolves after the fsync. Without `sync`, it resolves once the record would survive a process
    * crash. Until then, the bytes must not change, and a read may return either the old or the new record
-   * (src/replica/pending-records.ts tracks the latest one). After an EngineError, all further operations fail.
+   * (src/replica/pending-records.ts tracks the latest one). After an EngineError, all further operations fail. `before` is the
+   * record that this one replaces. Passing it may save a write to the key index.
    */
   write(
     partition: PartitionId,
     recordKey: Uint8Array,
     record: Uint8Array,
     options: WriteOptions,
+    before?: Uint8Array,
   ): Promise<void> {
     const key = engineKeyOf(partition, recordKey);
     const written = this.#commit.write(
       { kind: 'put', key, value: sealValue(this.#crc32, key, record) },
       options,
+      this.#index?.writing(partition, recordKey, record, before),
     );
     return this.#corruptKeys.size === 0 ? written : this.#replaced(key, written);
   }
@@ -147,7 +156,7 @@ export class RecordStore {
    */
   remove(partition: PartitionId, recordKey: Uint8Array, options: { readonly sync: boolean }): Promise<void> {
     const key = engineKeyOf(partition, recordKey);
-    const removed = this.#commit.write({ kind: 'delete', key }, options);
+    const removed = this.#commit.write({ kind: 'delete', key }, options, this.#index?.removing(recordKey));
     return this.#corruptKeys.size === 0 ? removed : this.#replaced(key, removed);
   }
 
@@ -157,7 +166,9 @@ export class RecordStore {
       bucket === undefined
         ? { from: partitionStart(partition), to: partitionStart(partition + 1) }
         : bucketRange(partition, bucket);
-    await removeRange({ engine: this.#engine, commit: this.#commit }, range);
+    const index = this.#index;
+    const unindex = index && ((key: Uint8Array) => index.removing(key.subarray(headerLength)));
+    await removeRange({ engine: this.#engine, commit: this.#commit }, range, unindex);
     const [from, to] = [mapKeyOf(range.from), mapKeyOf(range.to)];
     for (const name of this.#corruptKeys) if (name >= from && name < to) this.#corruptKeys.delete(name);
   }
@@ -193,6 +204,28 @@ export class RecordStore {
         at,
         entries: entries.map(([key, value]) => [key.subarray(headerLength), this.#open(key, value)] as const),
       }));
+      await yieldToEventLoop(this.#env.timers);
+    }
+  }
+
+  /** Like `blocksWithin`, but reads only the keys, and always in ascending order. */
+  async *keysWithin(
+    partitions: readonly PartitionId[],
+    { from, to }: Pick<KeyRange, 'from' | 'to'>,
+  ): AsyncIterable<{ readonly partition: PartitionId; readonly recordKeys: readonly Uint8Array[] }> {
+    if (compareBytes(from, to) >= 0) return;
+    const ranges = partitions.map((partition) => ({
+      from: engineKeyOf(partition, from),
+      to: engineKeyOf(partition, to),
+      keysOnly: true,
+    }));
+    for await (const blocks of entryBlocks(this.#engine, ranges, keysPerBlock)) {
+      if (this.#commit.failure !== undefined) throw this.#commit.failure;
+      for (const { at, entries } of blocks)
+        yield {
+          partition: partitions[at] as PartitionId,
+          recordKeys: entries.map(([key]) => key.subarray(headerLength)),
+        };
       await yieldToEventLoop(this.#env.timers);
     }
   }

@@ -22,6 +22,7 @@ const buckets = [
 ];
 const invalidField = ErrorReason.ERROR_REASON_INVALID_REQUEST;
 const invalidToken = ErrorReason.ERROR_REASON_RESUME_INVALID;
+const delimiter = Buffer.from('/');
 let cluster: SimulatedCluster;
 
 beforeEach(async () => {
@@ -68,18 +69,21 @@ async function expectRejected(request: Request, reason: ErrorReason, field: stri
   await expect(scan(request)).rejects.toMatchObject(failure);
 }
 
-test.each(['rows', 'last', 'locks', 'single'])('returns every key of %s exactly once', async (bucket) => {
-  await putAll(bucket, names(300));
-  await cluster.delete('n1', `${bucket}:k7`);
-  for (const turn of [0, 1, 2]) {
-    const pages = await scan({ range: { bucket } }, turn);
-    expect(keysOf(pages).sort()).toEqual(names(300).toSpliced(7, 1).sort());
-    expect(pages.at(-1)).toMatchObject({ done: true, progress: { fraction: 1, rows: 299 } });
-  }
-  const counted = await scan({ range: { bucket }, content: Content.CONTENT_COUNT });
-  expect(keysOf(counted)).toEqual([]);
-  expect(counted.at(-1)).toMatchObject({ done: true, progress: { rows: 299 } });
-});
+test.each(['rows', 'last', 'locks', 'single'])(
+  'returns every key of %s exactly once, in order',
+  async (bucket) => {
+    await putAll(bucket, names(300));
+    await cluster.delete('n1', `${bucket}:k7`);
+    for (const turn of [0, 1, 2]) {
+      const pages = await scan({ range: { bucket } }, turn);
+      expect(keysOf(pages)).toEqual(names(300).toSpliced(7, 1).sort());
+      expect(pages.at(-1)).toMatchObject({ done: true, progress: { fraction: 1, rows: 299 } });
+    }
+    const counted = await scan({ range: { bucket }, content: Content.CONTENT_COUNT });
+    expect(keysOf(counted)).toEqual([]);
+    expect(counted.at(-1)).toMatchObject({ done: true, progress: { rows: 299 } });
+  },
+);
 
 test.each(['rows', 'locks'])('a row of %s with versions matches the response of Get', async (bucket) => {
   await putAll(bucket, ['a', 'b']);
@@ -96,10 +100,11 @@ test('applies bounds and a limit, and resumes through any node', async () => {
   const keys = names(40, 'b/').sort();
   await putAll('rows', [...keys, 'a', 'c']);
   const range = { bucket: 'rows', prefix: Buffer.from('b/') };
-  expect(keysOf(await scan({ range })).sort()).toEqual(keys);
-  expect(keysOf(await scanInParts({ range })).sort()).toEqual(keys);
+  expect(keysOf(await scan({ range }))).toEqual(keys);
+  expect(keysOf(await scanInParts({ range }))).toEqual(keys);
+  expect(keysOf(await scanInParts({ range, reverse: true }))).toEqual(keys.toReversed());
   const between = { ...range, start: Buffer.from('b/2'), end: Buffer.from('b/3') };
-  expect(keysOf(await scan({ range: between })).sort()).toEqual(['b/2', ...names(10, 'b/2')]);
+  expect(keysOf(await scan({ range: between }))).toEqual(['b/2', ...names(10, 'b/2')]);
 });
 
 test('scans a group in reverse, resumes through any node, and rejects the token for a forward scan', async () => {
@@ -123,6 +128,33 @@ test('lists every group of a bucket exactly once, resuming through any node', { 
   expect(rows.every(({ key }) => key?.key.length === 0 && key.groupKey?.length === 0)).toBe(true);
 });
 
+test.each(['rows', 'locks', 'single'])(
+  'lists one level of %s, and only the folders with a value',
+  async (bucket) => {
+    const folders = names(12, 'd').map((name) => `${name}/`);
+    const inner = folders.flatMap((folder, at) => names(1 + 3 * at, folder));
+    await putAll(bucket, [...inner, 'a', 'd1', 'd1/', 'd1/sub/x', 'e/', 'e/x', 'gone/a', 'gone/b', 'z']);
+    await putAll(bucket, ['x', 'y/1', 'y/2'], 'team');
+    for (const name of ['gone/a', 'gone/b', 'e/', 'd2/0']) await cluster.delete('n1', `${bucket}:${name}`);
+    const listed = async (request: Request) =>
+      rowsOf(await scanInParts({ delimiter, ...request })).map(({ key, folder }) => {
+        const name =
+          key?.group === undefined ? textOf(key?.key) : `${textOf(key.group)}:${textOf(key.groupKey)}`;
+        return folder ? `[${name}]` : name;
+      });
+
+    const top = ['a', 'd1', ...folders, 'e/', 'z'].sort().map((name) => name.replace(/.*\/$/, '[$&]'));
+    expect(await listed({ range: { bucket } })).toEqual([...top, '[team:]']);
+    expect(await listed({ range: { bucket }, reverse: true })).toEqual(['[team:]', ...top.toReversed()]);
+    const range = { bucket, prefix: Buffer.from('d1/') };
+    const level = ['d1/', ...names(4, 'd1/'), '[d1/sub/]'];
+    expect(await listed({ range, content: Content.CONTENT_VERSIONS })).toEqual(level);
+    expect(await listed({ range: { bucket, group: Buffer.from('team') } })).toEqual(['team:x', '[team:y/]']);
+    const counted = await scan({ range, delimiter, content: Content.CONTENT_COUNT });
+    expect(counted.at(-1)?.progress?.rows).toBe(level.length);
+  },
+);
+
 test('rejects invalid requests and names the field', async () => {
   await putAll('rows', ['a', 'b']);
   const range = { bucket: 'rows' };
@@ -134,8 +166,9 @@ test('rejects invalid requests and names the field', async () => {
   );
   await expectRejected({ range, resumeToken: Buffer.from('no token') }, invalidToken, 'resume_token');
   await expectRejected({ range, content: 9 as Content }, invalidField, 'content');
-  await expectRejected({ range, reverse: true }, invalidField, 'reverse');
-  await expectRejected({ range: { group: Buffer.alloc(0) }, reverse: true }, invalidField, 'reverse');
+  await expectRejected({ range, resumeToken, delimiter }, invalidToken, 'resume_token');
+  await expectRejected({ range, delimiter, conflictsOnly: true }, invalidField, 'delimiter');
+  await expectRejected({ range, delimiter, content: Content.CONTENT_GROUPS }, invalidField, 'delimiter');
   const bounded = { ...range, prefix: Buffer.from('t') };
   await expectRejected({ range: bounded, content: Content.CONTENT_GROUPS }, invalidField, 'range');
 });

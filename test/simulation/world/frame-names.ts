@@ -194,6 +194,8 @@ function verbOf(call: ReplicaCall['call']): string {
       return 'read request history';
     case 'readRange':
       return `read range of partition ${call.value.partition}`;
+    case 'scanKeys':
+      return 'scan keys';
     case 'scanPartition':
       return `scan partition ${call.value.partition}`;
     case 'askOwner':
@@ -292,6 +294,8 @@ function resultOf(reply: ReplicaReply['reply']): string {
       return 'request history';
     case 'recordRange':
       return `${reply.value.entries.length} records`;
+    case 'scannedKeys':
+      return `${reply.value.rows.length} bytes of a scan`;
     case 'scannedPartition':
       return `${reply.value.records.length} records of a scan`;
     case 'ownerAnswer':

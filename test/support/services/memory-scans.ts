@@ -22,7 +22,7 @@ export function memoryScans({ records }: Pick<MemoryCoordination, 'records'>): S
     _strength: Strength,
     { range, from, read }: Omit<RangeScanOptions<Read>, 'ownersOf'>,
   ) {
-    for (let at = from.partition; at < partitions; at++) {
+    for (let at = from.partition ?? 0; at < partitions; at++) {
       const partition = partitionId(at);
       const { after } = partition === from.partition ? from : { after: undefined };
       const keys = [...records.keys()]
@@ -39,6 +39,7 @@ export function memoryScans({ records }: Pick<MemoryCoordination, 'records'>): S
       yield {
         partition,
         found,
+        fraction: (at + 1) / partitions,
         next: isLast ? undefined : { partition: partitionId(at + 1), after: undefined },
       };
     }
