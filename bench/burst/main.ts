@@ -6,12 +6,12 @@
  */
 
 import { spawn } from 'node:child_process';
-import { copyFileSync, mkdirSync, mkdtempDisposableSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdtempDisposableSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { runOrThrow } from '../../tools/command.ts';
-import type { CommandLine } from '../real-clients/install.ts';
+import type { AnyLanguage, CommandLine } from '../real-clients/install.ts';
+import { buildSingleFile } from '../real-clients/single-file.ts';
 import { endWithThisProcess } from '../targets/child-processes.ts';
 import { stopCluster } from '../targets/cluster.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
@@ -21,49 +21,17 @@ const WARM_UP_ROUNDS = 2;
 const ROUNDS = 10;
 const RATIO_MAX = 2;
 
-const here = import.meta.dirname;
-const clients = join(here, '../../clients');
-const built = join(here, '../real-clients/.installed/burst');
-
-async function python(mode: string): Promise<CommandLine> {
-  await runOrThrow(join(clients, 'python/run/setup'), []);
-  return [join(clients, 'python/.venv/bin/python'), join(here, 'gets.py'), mode];
-}
+const build = (language: AnyLanguage, file: string): Promise<CommandLine> =>
+  buildSingleFile(language, join(import.meta.dirname, file));
 
 /** Each function builds a client's program, and returns its command. */
 const programs: Readonly<Record<string, () => Promise<CommandLine>>> = {
-  typescript: async () => [process.execPath, join(here, 'gets.ts')],
-  python: () => python('threads'),
-  'python-asyncio': () => python('asyncio'),
-  go: async () => {
-    await runOrThrow('go', [
-      'build',
-      '-C',
-      join(clients, 'go'),
-      '-o',
-      join(built, 'go'),
-      join(here, 'gets.go'),
-    ]);
-    return [join(built, 'go')];
-  },
-  java: async () => {
-    await runOrThrow(join(clients, 'java/run/setup'), []);
-    // The optimizing compiler's work would be charged to whichever round it overlaps.
-    return [
-      'java',
-      '-XX:TieredStopAtLevel=1',
-      '-cp',
-      join(clients, 'java/testee/target/lib/*'),
-      join(here, 'Gets.java'),
-    ];
-  },
-  rust: async () => {
-    const manifest = readFileSync(join(here, '../real-clients/rust/Cargo.toml'), 'utf8');
-    writeFileSync(join(built, 'Cargo.toml'), manifest.replace('../../rust/main.rs', join(here, 'gets.rs')));
-    copyFileSync(join(clients, 'rust/Cargo.lock'), join(built, 'Cargo.lock'));
-    await runOrThrow('cargo', ['build', '--quiet', '--release', '--target-dir', 'target'], { folder: built });
-    return [join(built, 'target/release/kindred-load')];
-  },
+  typescript: () => build('typescript', 'gets.ts'),
+  python: async () => [...(await build('python', 'gets.py')), 'threads'],
+  'python-asyncio': async () => [...(await build('python', 'gets.py')), 'asyncio'],
+  go: () => build('go', 'gets.go'),
+  java: () => build('java', 'Gets.java'),
+  rust: () => build('rust', 'gets.rs'),
 };
 
 /** Returns the mean CPU time in milliseconds with 256 callers, and with 10,000. */
@@ -89,13 +57,12 @@ async function measure([program, ...args]: CommandLine, endpoints: string): Prom
   return [mean(steady), mean(burst)];
 }
 
-mkdirSync(built, { recursive: true });
 const commands = new Map<string, CommandLine>();
 for (const name of process.argv.length > 2 ? process.argv.slice(2) : Object.keys(programs)) {
-  const build = programs[name];
-  if (build === undefined)
+  const program = programs[name];
+  if (program === undefined)
     throw new Error(`unknown client "${name}"; choose from ${Object.keys(programs).join(', ')}`);
-  commands.set(name, await build());
+  commands.set(name, await program());
 }
 using directory = mkdtempDisposableSync(join(tmpdir(), 'kindred-burst-'));
 const cluster = await startKindred({ directory: directory.path, engine: 'lsm' });

@@ -1,8 +1,9 @@
-/** Kindred machines on loopback in three zones, each with one or more shards. The members report their peer calls and frames. */
+/** Kindred machines on loopback in three zones, each with one or more shards. */
 
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { EngineKind } from '../../src/storage/engine.ts';
+import { root } from '../../tools/command.ts';
 import { freePortBase } from '../../tools/free-ports.ts';
 import type { WorkProbes } from '../profiling/work-counts.ts';
 import { type Cluster, startAll } from './cluster.ts';
@@ -13,15 +14,17 @@ export interface MachinesOptions {
   readonly engine: EngineKind;
   readonly machines: number;
   readonly shards: number;
-  readonly probes: WorkProbes;
+  readonly probes?: WorkProbes;
+  /** The buckets next to `default`. Without this option, the cluster has only `machinesBucket`. */
+  readonly buckets?: readonly { readonly name: string }[];
+  /** A checkout of an earlier commit to run instead. */
+  readonly checkout?: string;
 }
 
-/** The only bucket of the cluster. */
 export const machinesBucket = 'lww';
 const host = '127.0.0.1';
 const zones = 3;
 const memberBudgetBytes = 512 * 1024 * 1024;
-const mainPath = join(import.meta.dirname, '../..', 'bin', 'kindred.js');
 
 /** Starts the machines, and waits until each can serve all keys. */
 export async function startMachines({
@@ -30,6 +33,8 @@ export async function startMachines({
   machines,
   shards,
   probes,
+  buckets,
+  checkout = root,
 }: MachinesOptions): Promise<Cluster> {
   const base = await freePortBase(machines * (shards + 1));
   const members = Array.from({ length: machines }, (_, at) => {
@@ -42,8 +47,11 @@ export async function startMachines({
     cluster: { replication: Math.min(zones, machines) },
     members,
     initial_cluster_state: 'new',
-    buckets: [{ name: machinesBucket, conflict_policy: 'last-write-wins' }],
+    buckets: buckets
+      ? [{ name: 'default' }, ...buckets]
+      : [{ name: machinesBucket, conflict_policy: 'last-write-wins' }],
     memory: { budget_bytes: shards * memberBudgetBytes },
+    http: { api: true },
     log: { level: 'warn' },
   };
   // JSON is valid YAML.
@@ -56,19 +64,21 @@ export async function startMachines({
         args: [
           // bin/kindred.js sets this flag too late, because the probe is loaded first.
           '--gc-memory-reducer-start-delay-ms=2147483647',
-          mainPath,
+          join(checkout, 'bin', 'kindred.js'),
           ...['server', '--exit-with-parent', '--config', configPath, '--node', id],
           ...['--data', join(directory, id), '--engine', engine],
         ],
         // Shards inherit the environment of their supervisor.
-        environment: { NODE_OPTIONS: probes.nodeFlag },
+        environment: probes && { NODE_OPTIONS: probes.nodeFlag },
         logPath: join(directory, `${id}.log`),
         ipc: true,
       }),
   );
-  return startAll(
+  const httpEndpoints = members.map((member) => `${host}:${member.http_port}`);
+  const cluster = await startAll(
     members.map((member) => `${host}:${member.client_port}`),
     processes,
-    (at) => responds(`http://${host}:${members[at]?.http_port}/readyz?strict`),
+    (at) => responds(`http://${httpEndpoints[at]}/readyz?strict`),
   );
+  return { ...cluster, httpEndpoints };
 }

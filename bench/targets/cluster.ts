@@ -5,6 +5,8 @@ import type { Server, ServerProcess } from './server-process.ts';
 export interface Cluster {
   /** `host:port` of each member, for clients. */
   readonly endpoints: readonly string[];
+  /** Set only for Kindred. */
+  readonly httpEndpoints?: readonly string[];
   /** In the order of `endpoints`. */
   readonly processes: readonly Server[];
   /** Set only for Kindred, in the order of `endpoints`. */
