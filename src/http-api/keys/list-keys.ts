@@ -20,7 +20,7 @@ import {
 } from './parameters.ts';
 import { dataHeaders, described, sendJson } from './responses.ts';
 import { type Route, route } from './route.ts';
-import { tokenText } from './url-bytes.ts';
+import { bytesOf, tokenText } from './url-bytes.ts';
 
 const scan = streamRpc(KeyValueServiceDefinition, 'scan');
 
@@ -33,7 +33,13 @@ const pageMs = 1000;
 /** The same limit for a scan that keeps finding keys, but that a quota slows down. */
 const pacedPageMs = 5000;
 
-const rowSchema = keySchema.extend(stateSchema.partial().shape);
+const rowSchema = keySchema.extend({
+  ...stateSchema.partial().shape,
+  folder: z.literal(true).optional().openapi({
+    description:
+      'The row is a folder, and `key` is its prefix. If the folder is a whole key group, `key` is empty.',
+  }),
+});
 
 const pageSchema = z
   .object({
@@ -51,16 +57,19 @@ export const listKeys: Route = route(
     path: '/v1/buckets/{bucket}/keys',
     operationId: 'listKeys',
     rpc: '/kindred.v1.KeyValueService/Scan',
-    summary: 'List keys',
+    summary: 'List keys in byte order',
     params: bucketPath,
     query: {
       ...rangeQuery,
       ...strengthQuery,
       values: flag('Includes the versions and the context of each key.'),
       conflicts: flag('Includes only the keys that have siblings.'),
-      reverse: flag(
-        'Lists the keys in descending order. Requires `group`, because other keys are not ordered.',
-      ),
+      delimiter: z.string().min(1, 'is empty; omit it to list every key').optional().openapi({
+        description:
+          'Lists one level. Keys that are the same up to the next delimiter after `prefix` form one folder. In a listing of a whole bucket, each key group is a folder too.',
+        example: '/',
+      }),
+      reverse: flag('Lists the keys in descending order.'),
       limit: count(limitMax, `The maximum number of keys in the page. Default: ${limitDefault}.`),
       resume: token('The `resume` token of the previous page.'),
     },
@@ -83,13 +92,15 @@ export const listKeys: Route = route(
       limit: query.limit ?? limitDefault,
       reverse: query.reverse ?? false,
       conflictsOnly: query.conflicts,
+      delimiter:
+        query.delimiter === undefined ? undefined : bytesOf(query.delimiter, query.encoding, 'delimiter'),
     });
     const page: z.output<typeof pageSchema> = { keys: [] };
     let length = 0;
     try {
       for await (const { rows, resumeToken, done } of messages) {
-        const found = rows.flatMap(({ key, result }) =>
-          key ? [{ ...keyJson(key), ...(result && stateJson(result)) }] : [],
+        const found = rows.flatMap(({ key, result, folder }) =>
+          key ? [{ ...keyJson(key), ...(result && stateJson(result)), ...(folder && { folder }) }] : [],
         );
         page.keys.push(...found);
         page.resume = done ? undefined : tokenText(resumeToken);

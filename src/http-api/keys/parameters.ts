@@ -108,7 +108,7 @@ export const keyPath = {
 
 const encoding = z.enum(encodings).optional().openapi({
   description:
-    'Decodes the key, the group and the bounds of a range from base64 or hex. Use it for the keys `.` and `..`, which most HTTP clients remove from a path.',
+    'Decodes the key, the group, the delimiter and the bounds of a range from base64 or hex. Use it for the keys `.` and `..`, which most HTTP clients remove from a path.',
 });
 
 export const keyQuery = {

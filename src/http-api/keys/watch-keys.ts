@@ -30,7 +30,7 @@ export const changeSchema = keySchema
     replayed: z
       .literal(true)
       .optional()
-      .openapi({ description: 'You may have already received this state or a newer one.' }),
+      .openapi({ description: 'You may have already received this state, or a concurrent one.' }),
   })
   .openapi('KeyChange', { description: 'The data of a `change` event.' });
 
@@ -43,7 +43,7 @@ const query = {
   ...rangeQuery,
   'include-current': flag('Sends the current state of all watched keys at the start and after every gap.'),
   'report-expiry': flag(
-    'Reports a key as absent as soon as it or its lease expires. It implies `include-current`, and a resumed watch starts with a gap.',
+    'Reports a key as absent as soon as it or its lease expires. It implies `include-current`, and a resumed watch starts with a gap if any key has an expiration time.',
   ),
   level: choice(
     levels,
