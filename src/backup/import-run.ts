@@ -67,6 +67,8 @@ const failuresShownMax = 10;
 export interface ImportRunOptions {
   /** Overrides the bucket of each line. Encoded records are sent as they are. */
   readonly bucket: string | undefined;
+  /** The key group for the lines that have none. */
+  readonly group?: string | undefined;
   readonly signal: AbortSignal;
   readonly onProgress: (totals: ImportTotals) => void;
 }
@@ -305,7 +307,7 @@ export class ImportRun {
 
   #encoded({ text, place }: RecordLine): EncodedRecord | undefined {
     try {
-      return { bytes: recordBytes(text, this.#options.bucket), place };
+      return { bytes: recordBytes(text, this.#options.bucket, this.#options.group), place };
     } catch (error) {
       this.#failed(place, (error as Error).message);
       return undefined;

@@ -8,6 +8,8 @@ import { timestampText } from '../toolkit/output/response-text.ts';
 import { ESCAPE_MARKER, escapedRow } from './csv-escape.ts';
 
 export interface PlainOptions {
+  /** True if all keys have the same group, which the lines then leave out. */
+  readonly omitsGroup?: boolean;
   readonly format: 'jsonl' | 'csv';
   readonly base64: boolean;
   /** If true, CSV cells are not escaped for spreadsheets. */
@@ -32,8 +34,8 @@ export function plainHeader({ format, base64 }: PlainOptions): string {
 
 export function plainLine({ key, result }: ScanRow, options: PlainOptions): PlainLine {
   const { key: plainKey, group, groupKey } = key as Key;
-  const hasGroup = group !== undefined && group.length > 0;
-  const name = hasGroup ? (groupKey as Uint8Array) : plainKey;
+  const name = group?.length ? (groupKey as Uint8Array) : plainKey;
+  const hasGroup = group !== undefined && group.length > 0 && options.omitsGroup !== true;
   const omitted = (why: Omission): PlainLine => ({
     kind: 'omitted',
     why,
@@ -85,7 +87,8 @@ function csvCell(text: string): string {
 export const PLAIN_WARNINGS: Readonly<Record<Warning, string>> = {
   siblings: 'left out because of siblings. Resolve them with "kindred resolve", or add --on-conflict latest',
   binary: 'left out because CSV has no binary data. Add --base64, or use --format jsonl',
-  group: 'left out because the CSV file has no column for groups. Use --format jsonl',
+  group:
+    'left out because the CSV file has no column for groups. Use --format jsonl, or export one group at a time with --group',
   expiry:
     'left out because the CSV file has no column for expiration times. Use --format jsonl to keep them, or add --ignore-expiry to write the keys without them',
   crdt: 'written as a JSON snapshot of a counter, set or other data type, which would be imported as a plain value',

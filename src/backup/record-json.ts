@@ -14,6 +14,7 @@ import {
 } from '@bufbuild/protobuf';
 import { FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
 import { descriptors } from '../gen/descriptors.ts';
+import { ExportedRecord } from '../gen/kindred/v1/export.ts';
 import { UsageError } from '../toolkit/output/terminal.ts';
 import { compactJsonEncoder } from './compact-json.ts';
 
@@ -65,13 +66,28 @@ function takeData({ value }: Body): string | undefined {
   return text;
 }
 
-/** Converts a line of an export to an encoded record. `bucket`, if set, overrides the record's bucket. Throws on invalid input. */
-export function recordBytes(line: string, bucket: string | undefined): Uint8Array {
+/**
+ * Converts a line of an export to an encoded record. `bucket`, if set, overrides the record's bucket, and `group` is the group that
+ * the record must end up in. Throws on invalid input.
+ */
+export function recordBytes(line: string, bucket: string | undefined, group?: string): Uint8Array {
+  if (group !== undefined)
+    return inGroup(ExportedRecord.decode(recordBytes(line, bucket)), Buffer.from(group));
   const compact = bucketPattern.test(line) ? encodeCompact(inBucket(line, bucket)) : undefined;
   if (compact !== undefined) return compact;
   const record = fromJsonString(schema, line) as JsonRecord;
   if (bucket !== undefined && record.key !== undefined) record.key.bucket = bucket;
   return toBinary(schema, record);
+}
+
+/** Keys of different groups could have the same name, so a record never moves from one group to another. */
+function inGroup(record: ExportedRecord, group: Buffer): Uint8Array {
+  const { key } = record;
+  if (key?.group?.length && !group.equals(key.group))
+    throw new Error('the key belongs to another group; import it without naming a group');
+  if (key !== undefined && !key.group?.length)
+    record.key = { bucket: key.bucket, key: new Uint8Array(0), group, groupKey: key.key };
+  return ExportedRecord.encode(record).finish();
 }
 
 function inBucket(line: string, bucket: string | undefined): string {

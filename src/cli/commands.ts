@@ -26,6 +26,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, () => Promise<AddC
     get: async () => (await import('./commands/get.ts')).addGetCommand,
     delete: writes,
     scan: scans,
+    ls: scans,
     count: scans,
     watch: async () => (await import('./commands/watch.ts')).addWatchCommand,
     update: async () => (await import('./commands/update.ts')).addUpdateCommand,
@@ -108,7 +109,7 @@ function shortened(error: string): string {
   return error.replace(/'([^']{60})[^']+'/, "'$1...'");
 }
 
-/** Returns advice for extra arguments. Users of other stores often type `keys cart-*` or `ls carts/`. */
+/** Returns advice for extra arguments. Users of other stores often type `keys cart-*`. */
 function patternAdvice(command: Command, error: string): string {
   if (!error.startsWith('error: too many arguments')) return '';
   if (command.name() === 'scan' || command.name() === 'count')
@@ -118,6 +119,8 @@ function patternAdvice(command: Command, error: string): string {
 
 /** Returns advice for a KEY or VALUE that was mistaken for an option because it starts with a dash. */
 function dashAdvice(command: Command, error: string): string {
+  if (command.name() === 'get' && error.startsWith("error: unknown option '--prefix"))
+    return 'To read the keys under a prefix, use: kindred scan --prefix PREFIX --values\n';
   const names = command.registeredArguments.map((argument) => argument.name().toUpperCase());
   if (!error.startsWith('error: unknown option') || names.length === 0 || error.includes('Did you mean'))
     return '';

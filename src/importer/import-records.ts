@@ -28,7 +28,7 @@ export async function importRecords(
   piped: Input | undefined,
 ): Promise<number> {
   const { client, flags } = run;
-  const { incomplete = false, skip = 0, bucket } = flags;
+  const { incomplete = false, skip = 0, bucket, group } = flags;
   // Validate files before sending anything. Piped input can only be validated as it is imported.
   if (!incomplete) for (const file of files) await checkFile(file);
   const stdinLines = () =>
@@ -45,6 +45,7 @@ export async function importRecords(
   const interrupted = run.catchInterrupt();
   const importRun = new ImportRun(client, records, {
     bucket,
+    group,
     signal: interrupted,
     onProgress: ({ merged, failed }) => run.progress.show(() => recordsText(merged + failed)),
   });
@@ -82,7 +83,7 @@ async function timeOf(client: ClusterClient): Promise<number> {
 
 /** Decodes every record without sending anything, for a dry run. */
 async function checkRecords(
-  run: CommandRun,
+  run: CommandRun<ImportFlags>,
   records: AsyncIterable<RecordLine>,
   lifetimes: LifetimeTotals,
 ): Promise<number> {
@@ -90,7 +91,7 @@ async function checkRecords(
   try {
     for await (const { text, place } of records) {
       try {
-        recordBytes(text, undefined);
+        recordBytes(text, undefined, run.flags.group);
         totals.records++;
       } catch (error) {
         const failure = `${place}: ${(error as Error).message}`;
@@ -124,7 +125,7 @@ function printResumeCommand(
 ): void {
   const { flags } = run;
   const skip = done + (flags.skip ?? 0);
-  const options = optionWords({ ...flags, skip: skip || undefined }, 'bucket', 'incomplete', 'skip');
+  const options = optionWords({ ...flags, skip: skip || undefined }, 'bucket', 'group', 'incomplete', 'skip');
   run.note(
     `interrupted after ${recordsText(skip)}. To resume: ${clusterCommand(flags, 'import', ...files, ...options)}`,
   );

@@ -8,7 +8,7 @@ import { CallFailure } from '../toolkit/client/failure.ts';
 import { CLIENT_EXIT } from '../toolkit/exit-code.ts';
 import { previewValue } from '../toolkit/output/bytes-text.ts';
 import { durationMsOf, parseDurationMs } from '../toolkit/output/duration-text.ts';
-import { clusterCommand } from '../toolkit/output/suggested-command.ts';
+import { clusterCommand, optionWords } from '../toolkit/output/suggested-command.ts';
 import { previewLength } from '../toolkit/output/terminal.ts';
 import type { CommandRun } from '../toolkit/run-command.ts';
 import { BulkWriter, type WriteTarget } from './bulk-writer.ts';
@@ -247,7 +247,7 @@ function duplicatesText(
 
 function resumeCommand({ files }: RowSources, flags: ImportFlags, done: number): string {
   const skip = Math.max(done, flags.skip ?? 0);
-  const bucket = flags.bucket === undefined ? [] : ['--bucket', flags.bucket];
+  const bucket = optionWords(flags, 'bucket', 'group');
   const from = skip === 0 ? [] : ['--skip', String(skip)];
   const command = clusterCommand(flags, 'import', ...files, ...bucket, ...rowArguments(flags), ...from);
   return files.length === 0 ? `${command} (with the same input)` : command;

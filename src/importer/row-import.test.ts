@@ -83,6 +83,16 @@ test.each<[string, Options, string[]]>([
   ['[["a",1],["b",2]]', {}, ['a=1', 'b=2']],
   ['[{"_id":{"$oid":"5f"},"v":1}]', { keyField: '_id.$oid', valueField: 'v' }, ['5f=1']],
   ['[{"_id":{"$oid":"5f"},"v":1}]', {}, ['5f={"_id":{"$oid":"5f"},"v":1}']],
+  ...[
+    '{"$binary":{"base64":"c//SZESzTGmQ6OfR38A11A==","subType":"04"}}',
+    '{"$binary":{"subType":"04","base64":"c\\/\\/SZESzTGmQ6OfR38A11A=="}}',
+    '{"$binary":"c//SZESzTGmQ6OfR38A11A==","$type":"04"}',
+  ].map((id): [string, Options, string[]] => [
+    `[{"_id":${id},"v":1}]`,
+    { valueField: 'v' },
+    ['73ffd264-44b3-4c69-90e8-e7d1dfc035d4=1'],
+  ]),
+  ['key,value\na,1\n', { group: 'g' }, ['g/a=1']],
   ['[{"_id":{"$numberLong":"7"},"v":1}]', { keyTemplate: 'u:{_id}', valueField: 'v' }, ['u:7=1']],
   ["key,value\n'=a,''b\n", {}, ["'=a=''b"]],
   ['\ufeff"key";"value";""\r\n"a";"\'=1";"kindred:escaped"\r\n"b";"\'=1";""\r\n', {}, ['a==1', "b='=1"]],
@@ -91,6 +101,21 @@ test.each<[string, Options, string[]]>([
   ["key,value,note\na,'=1,kindred:escaped\n", { valueField: 'value' }, ["a='=1"]],
 ])('the key and value of %j with %j', async (content, options, entries) => {
   expect(await read(content, options)).toMatchObject({ entries, bad: [] });
+});
+
+test('the advice for a binary ID that is not a standard UUID names a field that works', async () => {
+  const content = '[{"_id":{"$binary":{"base64":"c//SZESzTGmQ6OfR38A11A==","subType":"03"}},"v":1}]';
+  expect((await read(content)).bad).toEqual([expect.stringContaining("'_id.$binary.base64'")]);
+  const { entries } = await read(content, { keyField: '_id.$binary.base64', valueField: 'v' });
+  expect(entries).toEqual(['c//SZESzTGmQ6OfR38A11A===1']);
+});
+
+test('an import into one group rejects the rows of other groups', async () => {
+  const content = ['g', 'h'].map((keyGroup) => JSON.stringify({ key: 'k', keyGroup, value: 'v' })).join('\n');
+  expect(await read(content, { group: 'g' })).toMatchObject({
+    entries: ['g/k=v'],
+    bad: [expect.stringContaining('another group')],
+  });
 });
 
 test('the output of etcdctl 3.4', async () => {

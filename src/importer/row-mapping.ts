@@ -25,6 +25,8 @@ export interface MappingOptions extends ExpiryOptions {
   readonly keyField?: string;
   /** Text with field names in braces: `user:{id}`. A number can be padded: `{price:6.2}`. */
   readonly keyTemplate?: string;
+  /** The group of all keys. */
+  readonly group?: string;
   readonly groupField?: string;
   readonly valueField?: string;
   readonly wholeRow?: boolean;
@@ -195,7 +197,7 @@ export class RowMapping {
     this.#options = options;
     this.#limits = limits;
     this.sortFields = this.#key.flatMap((name, at, parts) =>
-      at % 2 === 1 && (at > 1 || groupField !== undefined) && !this.#paddings.has(at)
+      at % 2 === 1 && (at > 1 || (groupField ?? options.group) !== undefined) && !this.#paddings.has(at)
         ? [{ at, name, isLast: parts.slice(at + 1).join('') === '' }]
         : [],
     );
@@ -293,9 +295,12 @@ export class RowMapping {
   }
 
   #groupOf(row: Row): Buffer | undefined {
-    if (this.#group === undefined) return undefined;
-    if (this.#group === plainGroup && isBlank(fieldIn(row, this.#group))) return undefined;
-    const group = keyPart(row, this.#group);
+    const shared = this.#options.group === undefined ? undefined : Buffer.from(this.#options.group);
+    const isOmitted = this.#group === plainGroup && isBlank(fieldIn(row, plainGroup));
+    const group = this.#group === undefined || isOmitted ? shared : keyPart(row, this.#group);
+    if (group === undefined) return undefined;
+    if (shared?.equals(group) === false)
+      throw new RowError('the key belongs to another group; import it without naming a group');
     checkLength('group', group, groupBytesMax);
     return group;
   }
@@ -361,16 +366,32 @@ export function sortNumberText(row: Row, name: string): string {
 function keyPart(row: Row, name: string): Buffer {
   const field = required(row, name);
   if (field.type === 'json') {
-    const id = mongoId.exec(field.text)?.[1];
+    const id = mongoId.exec(field.text)?.[1] ?? mongoUuidOf(field.text);
     if (id !== undefined) return Buffer.from(id);
-    const [inner = 'FIELD'] = membersOf(field.text).keys();
     throw new RowError(
-      `the field ${namesText([name])} is an object or an array, which can't be a key. Choose a field inside it, such as --key-field ${shellWord(`${name}.${inner}`)}`,
+      `the field ${namesText([name])} is an object or an array, which can't be a key. Choose a field inside it, such as --key-field ${shellWord(`${name}.${firstLeafOf(field.text)}`)}`,
     );
   }
   if (field.type === 'null' || field.text === '')
     throw new RowError(`the key field ${namesText([name])} is ${field.type === 'null' ? 'null' : 'empty'}`);
   return bytesOf(field, 'the key');
+}
+
+/** Returns the usual text of a binary UUID, which is also what `$uuid` holds. The byte order of the legacy subtype 3 varies by driver. */
+function mongoUuidOf(json: string): string | undefined {
+  if (!json.includes('"$binary"')) return undefined;
+  const { $binary: binary, $type: legacyType } = JSON.parse(json);
+  const { base64 = binary, subType = legacyType } = binary ?? {};
+  const isUuid = (subType === '04' || subType === '4') && typeof base64 === 'string';
+  if (!isUuid || !/^[A-Za-z0-9+/]{22}==$/.test(base64)) return undefined;
+  const hex = Buffer.from(base64, 'base64').toString('hex');
+  return hex.replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
+}
+
+/** Returns the path of the first field that is neither an object nor an array. */
+function firstLeafOf(json: string, depthMax = 8): string {
+  const [[name, value] = ['FIELD', '']] = membersOf(json);
+  return depthMax > 1 && /^[{[]/.test(value) ? `${name}.${firstLeafOf(value, depthMax - 1)}` : name;
 }
 
 function bytesOf({ text, type }: Field, what: string): Buffer {

@@ -4,7 +4,6 @@ const aliases: ReadonlyMap<string, string> = new Map([
   ['set', 'put'],
   ['del', 'delete'],
   ['rm', 'delete'],
-  ['ls', 'scan'],
   ['keys', 'scan'],
   ['list', 'scan'],
   ['bucket list', 'buckets'],

@@ -264,3 +264,35 @@ test('reports a corrupt backup before restoring anything', async () => {
   }
   expect((await run(to, ['buckets'])).out).not.toContain('unwanted');
 });
+
+test('the export of a prefix is in order', async () => {
+  const { out } = await run(from, ['export', '--prefix', 'plain-']);
+  const keys = out
+    .split('\n')
+    .flatMap((line) => (line.startsWith('{"key"') ? atob(JSON.parse(line).key.key) : []));
+  expect(keys).toEqual(Array.from({ length: plainKeys }, (_, at) => `plain-${at}`).sort());
+});
+
+test('one group can be exported, and rows or records can be imported into one', async () => {
+  const csv = await run(from, ['export', 'default/ann', '--format', 'csv']);
+  expect([csv.code, csv.out]).toEqual([0, 'key,value\ncart,tea\n']);
+  expect((await run(to, ['import', '-b', 'default/ben'], csv.out)).code).toBe(0);
+  expect((await run(to, ['get', 'cart', '-b', 'default/ben'])).out).toBe('tea');
+
+  const plain = await run(from, ['export', '--prefix', 'plain-299']);
+  expect((await run(to, ['import', '--group', 'ben'], plain.out)).code).toBe(0);
+  expect((await run(to, ['scan', '-b', 'default/ben'])).out).toBe('cart\nplain-299\n');
+
+  const grouped = await run(from, ['export', '--group', 'ann']);
+  expect(grouped.err).toBe('exported 1 record from bucket default/ann\n');
+  expect((await run(to, ['import', '-b', 'default/ann'], grouped.out)).code).toBe(0);
+  const other = await run(to, ['import', '-b', 'default/ben'], grouped.out);
+  expect([other.code, other.err]).toEqual([1, expect.stringContaining('another group')]);
+});
+
+test('a lock and a transaction accept a group in the bucket', async () => {
+  const writes = [{ key: 'k', put: 'v' }];
+  expect((await run(from, ['transact', '-b', 'exact/g'], JSON.stringify({ writes }))).code).toBe(0);
+  expect((await run(from, ['get', 'k', '-b', 'exact', '--group', 'g'])).out).toBe('v');
+  expect((await run(from, ['lock', 'l', '-b', 'exact/g', '--', 'true'])).code).toBe(0);
+});

@@ -16,6 +16,7 @@ import type { ClusterClient } from '../../toolkit/client/client.ts';
 import { asFailure, CallFailure } from '../../toolkit/client/failure.ts';
 import { addConnectionOptions, type ConnectionFlags, collect } from '../../toolkit/client/request-options.ts';
 import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { previewBytes } from '../../toolkit/output/bytes-text.ts';
 import { grantText, parseGrant } from '../../toolkit/output/grant-text.ts';
 import { clusterCommand } from '../../toolkit/output/suggested-command.ts';
 import { plainTable } from '../../toolkit/output/table.ts';
@@ -134,7 +135,7 @@ function setRole(run: CommandRun<RoleFlags>, name: string): Promise<void> {
     const buckets = grants.map(({ bucket }) => bucket);
     return {
       change: { $case: 'role', value: { name, grants } },
-      done: `role ${name}: ${flags.allow.join(' ')}`,
+      done: [`role ${name}: ${flags.allow.join(' ')}`, ...grants.flatMap(prefixNotes)].join('\n'),
       warnings: [
         ...removalWarnings(`role ${name}`, current?.grants.map(grantText) ?? [], grants.map(grantText)),
         ...grants.flatMap(wildcardWarnings),
@@ -267,6 +268,14 @@ function wildcardWarnings(grant: Grant): string[] {
   const meant = grantText({ ...grant, keyPrefix: grant.keyPrefix.subarray(0, star) });
   return [
     `the * in ${grantText(grant)} is a literal character, not a wildcard. To match every key that starts with the text before it, use --allow ${shellWord(meant)}`,
+  ];
+}
+
+/** Everywhere else, `BUCKET/TEXT` names a key group. */
+function prefixNotes({ bucket, keyPrefix }: Grant): string[] {
+  if (keyPrefix.length === 0) return [];
+  return [
+    `${previewBytes(keyPrefix)} is a key prefix, not a key group. Keys in a group need a grant for the whole bucket ${bucket}`,
   ];
 }
 

@@ -18,7 +18,9 @@ import {
 } from '../../backup/record-file.ts';
 import { recordLine } from '../../backup/record-json.ts';
 import { endLine, headerLine, noRecords, type RecordSum, withRecord } from '../../backup/record-lines.ts';
+import { sortedRuns } from '../../backup/sorted-runs.ts';
 import { grouped } from '../../core/failure.ts';
+import { splitBucketGroup } from '../../core/layout/record-key.ts';
 import { BucketServiceDefinition, ConflictPolicy } from '../../gen/kindred/v1/bucket.ts';
 import { ScanRequest, ScanRequest_Content } from '../../gen/kindred/v1/kv.ts';
 import { ConflictMode, ConsistencyLevel, KeyRange } from '../../gen/kindred/v1/types.ts';
@@ -38,6 +40,7 @@ import { type CommandContext, type CommandRun, clientAction } from '../../toolki
 
 interface ExportFlags extends ConnectionFlags {
   readonly bucket?: string;
+  readonly group?: string;
   readonly format: 'records' | PlainOptions['format'];
   readonly base64?: boolean;
   readonly raw?: boolean;
@@ -52,6 +55,7 @@ interface ExportFlags extends ConnectionFlags {
 /** The position of an interrupted export. */
 interface ExportState extends RecordSum {
   readonly bucket: string;
+  readonly group?: string | undefined;
   readonly prefix: string;
   /** The size of the output file. */
   readonly bytes: number;
@@ -83,7 +87,7 @@ export function addExportCommand(program: Command, context: CommandContext): voi
       .command('export')
       .description('export a bucket in a format that "kindred import" can read')
       .addHelpText('after', '\nAn interrupted export prints the --resume option that continues it.')
-      .argument('[bucket]', 'bucket to export (default: "default")'),
+      .argument('[bucket]', 'bucket to export, or BUCKET/GROUP for one key group (default: "default")'),
   )
     .option('-b, --bucket <name>', 'bucket to export, as an alternative to the argument')
     .addOption(
@@ -110,18 +114,30 @@ export function addExportCommand(program: Command, context: CommandContext): voi
       '-o, --output <file>',
       'file to create, compressed if its name ends in .gz (default: standard output)',
     )
+    .option('--group <group>', 'export only this key group')
     .option('--prefix <text>', 'export only keys that start with this prefix')
     .addOption(localOption())
     .option('--resume <state>', 'resume an interrupted export, using the state that it printed')
     .action(clientAction(context, runExport));
 }
 
-function bucketOf(argument: string | undefined, { bucket }: ExportFlags): string {
+type Source = Pick<ExportState, 'bucket' | 'group'>;
+
+function sourceText({ bucket, group }: Source): string {
+  return group === undefined ? bucket : `${bucket}/${group}`;
+}
+
+function sourceOf(argument: string | undefined, { bucket, group }: ExportFlags): Source {
   if (argument !== undefined && bucket !== undefined && argument !== bucket)
     throw new UsageError(
       `the argument is "${argument}", but --bucket is "${bucket}". Specify the bucket only once`,
     );
-  return argument ?? bucket ?? 'default';
+  const named = splitBucketGroup(argument ?? bucket ?? 'default');
+  if (named.group !== undefined && group !== undefined)
+    throw new UsageError('the bucket already names a group, so omit --group');
+  if ((named.group ?? group) === '')
+    throw new UsageError('the group is empty: omit it to export the whole bucket');
+  return { bucket: named.bucket, group: named.group ?? group };
 }
 
 function plainArguments(flags: ExportFlags): readonly string[] {
@@ -133,7 +149,7 @@ function plainArguments(flags: ExportFlags): readonly string[] {
 
 async function runExport(run: CommandRun<ExportFlags>, argument: string | undefined): Promise<number> {
   const { flags, terminal } = run;
-  const bucket = bucketOf(argument, flags);
+  const source = sourceOf(argument, flags);
   const { output, json, format, ignoreExpiry, prefix = '' } = flags;
   if (json === true && output === undefined)
     throw new UsageError('--json requires --output, because the export itself goes to standard output');
@@ -142,12 +158,18 @@ async function runExport(run: CommandRun<ExportFlags>, argument: string | undefi
   const plain =
     format === 'records'
       ? undefined
-      : { format, base64: flags.base64 === true, raw: flags.raw === true, ignoreExpiry };
+      : {
+          format,
+          base64: flags.base64 === true,
+          raw: flags.raw === true,
+          ignoreExpiry,
+          omitsGroup: source.group !== undefined,
+        };
   const options = plainArguments(flags);
   if (plain === undefined && options.length > 0)
     throw new UsageError(`${options[0]} requires --format jsonl or --format csv`);
-  const resumed = flags.resume === undefined ? undefined : stateOf(flags.resume, bucket, flags);
-  const start: ExportState = resumed ?? { ...noRecords, bucket, prefix, bytes: 0, token: '', options };
+  const resumed = flags.resume === undefined ? undefined : stateOf(flags.resume, source, flags);
+  const start: ExportState = resumed ?? { ...noRecords, ...source, prefix, bytes: 0, token: '', options };
   if (output === undefined) return await writeExport(run, standardOutput(terminal), start, plain);
   const path = pathInProgress(output, flags);
   if (path !== output && existsSync(output))
@@ -209,9 +231,16 @@ async function writeExport(
   return (binary ?? group ?? expiry) === undefined ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }
 
-function requestOf({ bucket, prefix, token }: ExportState): { range: KeyRange; resumeToken: Uint8Array } {
+function requestOf({ bucket, group, prefix, token }: ExportState): {
+  range: KeyRange;
+  resumeToken: Uint8Array;
+} {
   return {
-    range: KeyRange.create({ bucket, prefix: Buffer.from(prefix) }),
+    range: KeyRange.create({
+      bucket,
+      group: group === undefined ? undefined : Buffer.from(group),
+      prefix: Buffer.from(prefix),
+    }),
     resumeToken: Buffer.from(token, 'base64'),
   };
 }
@@ -223,7 +252,10 @@ async function* recordParts(
 ): AsyncGenerator<ExportPart> {
   let sum: RecordSum = { records: state.records, crc32: state.crc32 };
   const request = { ...requestOf(state), local: flags.local, reportTransactions: true };
-  for await (const part of exportRange(client, request, signal)) {
+  const parts = exportRange(client, request, signal);
+  // A group is one partition, so it arrives in order. A whole bucket is often too large to sort.
+  const needsSort = state.prefix !== '' && state.group === undefined;
+  for await (const part of needsSort ? sortedRuns(parts, request.resumeToken) : parts) {
     const lines = part.records.map(recordLine);
     for (const line of lines) sum = withRecord(sum, line);
     yield { ...part, lines, changes: { ...sum, hadTransactions: part.hadTransactions } };
@@ -290,12 +322,12 @@ async function headerOf(client: ClusterClient, bucket: string): Promise<Paramete
 
 function reportEnd(
   run: CommandRun<ExportFlags>,
-  { records, bucket, bytes, warnings, hadTransactions }: ExportState,
+  { records, bucket, group, bytes, warnings, hadTransactions }: ExportState,
 ): void {
   const { format, output: file } = run.flags;
   run.print(
-    { bucket, records, file, bytes, warnings, ...(hadTransactions === true && { hadTransactions }) },
-    () => run.note(`exported ${recordsText(records)} from bucket ${bucket}`),
+    { bucket, group, records, file, bytes, warnings, ...(hadTransactions === true && { hadTransactions }) },
+    () => run.note(`exported ${recordsText(records)} from bucket ${sourceText({ bucket, group })}`),
   );
   for (const [reason, count] of Object.entries(warnings ?? {}))
     run.note(
@@ -321,12 +353,12 @@ async function printResumeCommand(state: ExportState, flags: ExportFlags, termin
     ...plainArguments(flags),
     ...optionWords(flags, 'local', 'output'),
   ];
-  const command = clusterCommand(flags, 'export', state.bucket, ...options, '--resume', text);
+  const command = clusterCommand(flags, 'export', sourceText(state), ...options, '--resume', text);
   const appended = flags.output === undefined ? ' >> FILE' : '';
   terminal.err(`interrupted after ${recordsText(state.records)}. To resume: ${command}${appended}\n`);
 }
 
-function stateOf(text: string, bucket: string, flags: ExportFlags): ExportState {
+function stateOf(text: string, source: Source, flags: ExportFlags): ExportState {
   let state: Partial<ExportState> | undefined;
   try {
     state = JSON.parse(Buffer.from(text, 'base64url').toString()) as Partial<ExportState>;
@@ -335,9 +367,9 @@ function stateOf(text: string, bucket: string, flags: ExportFlags): ExportState 
   }
   if (typeof state?.token !== 'string' || typeof state.records !== 'number')
     throw new UsageError('invalid --resume state: copy the whole value that the interrupted export printed');
-  if (state.bucket !== bucket || state.prefix !== (flags.prefix ?? ''))
+  if (state.bucket !== source.bucket || state.group !== source.group || state.prefix !== (flags.prefix ?? ''))
     throw new UsageError(
-      `--resume belongs to an export of bucket ${state.bucket} with prefix "${state.prefix}"`,
+      `--resume belongs to an export of bucket ${sourceText(state as ExportState)} with prefix "${state.prefix}"`,
     );
   const options = (state.options ?? []).join(' ');
   if (options !== plainArguments(flags).join(' '))

@@ -7,6 +7,7 @@ import { isKindredExport } from '../../importer/input-format.ts';
 import { type Input, openFile } from '../../importer/input-text.ts';
 import { openPipe } from '../../importer/piped-input.ts';
 import { type ImportFlags, rowArguments, rowOptionGroups } from '../../importer/row-options.ts';
+import { acceptBucketGroup } from '../../toolkit/client/bucket-group.ts';
 import { addConnectionOptions, parseCount } from '../../toolkit/client/request-options.ts';
 import { clusterCommand } from '../../toolkit/output/suggested-command.ts';
 import { UsageError } from '../../toolkit/output/terminal.ts';
@@ -20,8 +21,9 @@ export function addImportCommand(program: Command, context: CommandContext): voi
     .argument('[files...]', 'files to read, optionally compressed with gzip (default: standard input)')
     .option(
       '-b, --bucket <name>',
-      'bucket to write to (default: "default", or the bucket of a Kindred export)',
+      'bucket to write to, or BUCKET/GROUP (default: "default", or the bucket of a Kindred export)',
     )
+    .option('--group <group>', 'key group to write all keys to')
     .option('--dry-run', 'read and check the input, but write nothing');
   for (const [heading, options] of Object.entries(rowOptionGroups())) {
     for (const option of options) command.addOption(option.conflicts('incomplete'));
@@ -31,7 +33,7 @@ export function addImportCommand(program: Command, context: CommandContext): voi
       options.map(({ long }) => long),
     );
   }
-  addConnectionOptions(command)
+  acceptBucketGroup(addConnectionOptions(command))
     .option('--skip <count>', 'skip this many rows or records, to resume an import', parseCount)
     .option('--incomplete', 'accept a Kindred export that was truncated or edited')
     .hook('preAction', () => {
@@ -54,6 +56,11 @@ async function runImport(run: CommandRun<ImportFlags>, names: readonly string[])
   const files = names.length === 1 && names[0] === '-' ? [] : names;
   run.whenUnknown = 'resume the import, or run it again';
   run.explainInterrupt('\ninterrupted: nothing was imported\n');
+  if (flags.group === '') throw new UsageError('--group is empty: omit it for keys without a group');
+  if (flags.group !== undefined && flags.groupField !== undefined)
+    throw new UsageError(
+      '--group-field takes the group from each row, so omit --group, or the group in --bucket',
+    );
   for (const file of files) await requireFile(file, flags);
   // A partial export may lack its header, so skip format detection with --incomplete.
   const opened = flags.incomplete === true ? undefined : await openFirst(run, files);

@@ -10,6 +10,7 @@ import { AttachedKeys } from '../../lock/attached-keys.ts';
 import { runWhileHeld } from '../../lock/lock-job.ts';
 import { GRACE, LockKey } from '../../lock/lock-key.ts';
 import { Watchdog } from '../../lock/lock-watchdog.ts';
+import { acceptBucketGroup } from '../../toolkit/client/bucket-group.ts';
 import { CallFailure } from '../../toolkit/client/failure.ts';
 import {
   addConnectionOptions,
@@ -34,8 +35,7 @@ const TTL_MS_MIN = 1000;
 
 export function addLockCommand(program: Command, context: CommandContext): void {
   addConnectionOptions(
-    program
-      .command('lock <name> <command...>')
+    acceptBucketGroup(program.command('lock <name> <command...>'))
       .description('run a command while holding a lock')
       .addHelpText(
         'after',
@@ -44,7 +44,7 @@ export function addLockCommand(program: Command, context: CommandContext): void 
           'The command receives the fencing token in $KINDRED_LOCK_TOKEN. The exit code is that of the command, or 1\n' +
           'if the lock was lost.',
       )
-      .option('-b, --bucket <name>', 'linearizable bucket that stores the lock', 'locks')
+      .option('-b, --bucket <name>', 'linearizable bucket that stores the lock, or BUCKET/GROUP', 'locks')
       .option('--ttl <duration>', 'time until the lock expires if this process dies', '10s')
       .addOption(
         new Option('--attach <key=value>', 'store a key that vanishes together with the lock; repeatable')

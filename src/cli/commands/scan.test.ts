@@ -55,8 +55,33 @@ test('scan --reverse requests reverse order, and so does the command that resume
   const result = await run(['scan', '--group', 'g', '--reverse', '--limit', '1']);
   expect(result.err).toMatch(/kindred scan --group g --limit 1 --reverse .*--resume eHh4\n/);
   expect(node.asked.scans).toMatchObject([{ reverse: true, range: { group: bytes('g') } }]);
-  const rejected = await run(['scan', '--reverse']);
-  expect([rejected.code, rejected.err]).toEqual([2, expect.stringContaining('--group')]);
+  await run(['scan', '--reverse', '--limit', '1']);
+  expect(node.asked.scans[1]).toMatchObject({ reverse: true, range: { group: undefined } });
+});
+
+test('ls lists one level of a folder, and the command that resumes it does too', async () => {
+  const rows = [{ ...row('prod/api/'), folder: true }, row('prod/name', found('red'))];
+  node.responses.scan = () => [{ rows, resumeToken: bytes('xxx') }];
+  const { out, err } = await run(['ls', 'prod/', '--limit', '2', '--values']);
+  expect(out).toBe('prod/api/\n"prod/name": "red"\n');
+  expect(err).toMatch(/kindred scan --prefix prod\/ --limit 2 --values --delimiter \/ /);
+  expect(node.asked.scans).toMatchObject([{ delimiter: bytes('/'), range: { prefix: bytes('prod/') } }]);
+  expect((await run(['ls', 'prod/', '--limit', '2', '--json'])).out).toMatch(/^.*"folder":true}\n/);
+});
+
+test('ls says which lines are key groups, and fails if the node ignores the delimiter', async () => {
+  const group = { key: { bucket: 'default', group: bytes('g') }, folder: true };
+  node.responses.scan = () => [{ rows: [row('a'), group], done: true }];
+  expect(await run(['ls', ''])).toMatchObject({ out: 'a\ng\t\n', err: expect.stringContaining('--group') });
+  node.responses.scan = () => [{ rows: [row('a/b')], done: true }];
+  expect(await run(['ls', ''])).toMatchObject({ code: 1, out: '' });
+  expect(await run(['ls'])).toMatchObject({ code: 0, out: 'a/b\n' });
+});
+
+test.each([[[]], [['--hex']]])('--bucket takes a group, which is always text: %j', async (options) => {
+  node.responses.scan = () => [{ done: true }];
+  await run(['scan', '-b', 'config/tree/eu', ...options]);
+  expect(node.asked.scans).toMatchObject([{ range: { bucket: 'config', group: bytes('tree/eu') } }]);
 });
 
 test('scan --groups prints each group on a line', async () => {

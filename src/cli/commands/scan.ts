@@ -21,13 +21,14 @@ import {
   formatBytes,
   isPlainText,
   parseBase64,
+  parseBytes,
   previewBytes,
   toBase64Url,
 } from '../../toolkit/output/bytes-text.ts';
 import { percentText } from '../../toolkit/output/progress-line.ts';
 import { bodyPreview, keyJson, stateJson } from '../../toolkit/output/response-text.ts';
 import { bucketWords, clusterCommand, optionWords } from '../../toolkit/output/suggested-command.ts';
-import { lineColumns, UsageError } from '../../toolkit/output/terminal.ts';
+import { CommandError, lineColumns, UsageError } from '../../toolkit/output/terminal.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 
 interface ScanFlags extends RangeFlags, StrengthFlags {
@@ -35,6 +36,7 @@ interface ScanFlags extends RangeFlags, StrengthFlags {
   readonly values?: boolean;
   readonly limit?: number;
   readonly reverse?: boolean;
+  readonly delimiter?: string;
   readonly groups?: boolean;
   readonly conflicts?: boolean;
 }
@@ -42,19 +44,52 @@ interface ScanFlags extends RangeFlags, StrengthFlags {
 const noBytes = new Uint8Array(0);
 
 export function addScanCommands(program: Command, context: CommandContext): void {
-  addRangeOptions(
+  addListOptions(
     program
       .command('scan')
       .description('list the keys in a bucket or a range')
       .addHelpText(
         'after',
-        '\nKeys are sorted only within a --group. If the scan stops at --limit or you press Ctrl-C, you can\n' +
-          'continue it with --resume.',
+        '\nKeys are listed in byte order. If the scan stops at --limit or you press Ctrl-C, you can\ncontinue it with --resume.',
       ),
-  )
+  ).action(clientAction(context, (run: CommandRun<ScanFlags>) => scan(run, 'scan', run.flags)));
+  addListOptions(
+    program
+      .command('ls')
+      .description('list the keys and folders directly under a folder')
+      .argument('[folder]', 'prefix of the keys, such as prod/, or an empty string for the top level')
+      .addHelpText(
+        'after',
+        '\nThe delimiter is / by default. Without FOLDER, this command is the same as "kindred scan".',
+      ),
+  ).action(
+    clientAction(context, (run: CommandRun<ScanFlags>, folder: string | undefined) =>
+      scan(run, 'scan', folder === undefined ? run.flags : folderFlags(folder, run.flags)),
+    ),
+  );
+  addRangeOptions(program.command('count').description('count the keys in a bucket or a range')).action(
+    clientAction(context, (run: CommandRun<ScanFlags>) => scan(run, 'count', run.flags)),
+  );
+}
+
+function folderFlags(prefix: string, flags: ScanFlags): ScanFlags {
+  if (flags.prefix !== undefined) throw new UsageError('FOLDER is the prefix, so omit --prefix');
+  const encoding = encodingOf(flags);
+  const slash = encoding === 'text' ? '/' : formatBytes(Buffer.from('/'), encoding);
+  return { ...flags, prefix, delimiter: flags.delimiter ?? slash };
+}
+
+function addListOptions(command: Command): Command {
+  return addRangeOptions(command)
     .option('--values', 'also print the values')
-    .option('--reverse', 'list the keys in reverse order; requires --group')
+    .option('--reverse', 'list the keys in descending order')
     .addOption(new Option('--limit <count>', 'stop after this many keys').argParser(parseCount))
+    .addOption(
+      new Option(
+        '--delimiter <text>',
+        'list one level: keys that are the same up to the next delimiter after the prefix form one folder',
+      ).conflicts('conflicts'),
+    )
     .addOption(
       new Option('--groups', 'list the key groups instead of the keys').conflicts([
         'group',
@@ -64,12 +99,9 @@ export function addScanCommands(program: Command, context: CommandContext): void
         'values',
         'reverse',
         'conflicts',
+        'delimiter',
       ]),
-    )
-    .action(clientAction(context, (run: CommandRun<ScanFlags>) => scan(run, 'scan')));
-  addRangeOptions(program.command('count').description('count the keys in a bucket or a range')).action(
-    clientAction(context, (run: CommandRun<ScanFlags>) => scan(run, 'count')),
-  );
+    );
 }
 
 function addRangeOptions(command: Command): Command {
@@ -83,8 +115,8 @@ function addRangeOptions(command: Command): Command {
     .option('--resume <token>', 'continue from the resume token that the same command printed');
 }
 
-async function scan(run: CommandRun<ScanFlags>, name: 'scan' | 'count'): Promise<number> {
-  const { client, flags, terminal } = run;
+async function scan(run: CommandRun<ScanFlags>, name: 'scan' | 'count', flags: ScanFlags): Promise<number> {
+  const { client, terminal } = run;
   const request = requestOf(name, flags);
   let quoted = 0;
   const lineOf = (row: ScanRow): string =>
@@ -93,10 +125,18 @@ async function scan(run: CommandRun<ScanFlags>, name: 'scan' | 'count'): Promise
   const showsProgress = name === 'count' || !terminal.outIsTerminal;
   const interrupted = run.catchInterrupt();
   let keys = 0;
+  let groups = 0;
   let done = false;
   for await (const message of resumedScan(client, request, interrupted)) {
     const { fraction = 0, rows = 0 } = message.progress ?? {};
     done = message.done;
+    if (message.rows.some((row) => isBelowFolder(row, request)))
+      throw new CommandError(
+        'the node ignored the delimiter; listing one level requires a release after 0.8.0',
+      );
+    groups += message.rows.filter(
+      ({ folder, key }) => folder && key?.group?.length && !key.groupKey?.length,
+    ).length;
     // For a resumed `count`, the server's total already includes the keys that the earlier run counted.
     keys = name === 'count' ? rows : keys + message.rows.length;
     if (message.rows.length > 0) terminal.out(message.rows.map((row) => `${lineOf(row)}\n`).join(''));
@@ -111,14 +151,18 @@ async function scan(run: CommandRun<ScanFlags>, name: 'scan' | 'count'): Promise
       run.note(
         `${grouped(quoted)} ${quoted === 1 ? 'key is' : 'keys are'} quoted or shown as 0x... instead of as plain text. Use --hex to print all keys in one format`,
       );
+    if (groups > 0)
+      run.note(
+        `${grouped(groups)} of these ${groups === 1 ? 'is a key group' : 'are key groups'}. To list a group, add --group GROUP`,
+      );
     if (!done && resumeToken !== '') run.note(`To resume: ${resumeCommand(name, flags, resumeToken)}`);
   });
   return done || keys === flags.limit ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }
 
 function requestOf(name: 'scan' | 'count', flags: ScanFlags): ScanRequest {
-  if (flags.reverse === true && flags.group === undefined)
-    throw new UsageError('--reverse requires --group, because keys are sorted only within a group');
+  if (flags.delimiter === '')
+    throw new UsageError('--delimiter is empty: specify a value or omit the option');
   return ScanRequest.create({
     range: rangeOf(flags),
     content: contentOf(name, flags),
@@ -127,7 +171,18 @@ function requestOf(name: 'scan' | 'count', flags: ScanFlags): ScanRequest {
     limit: flags.limit ?? 0,
     reverse: flags.reverse === true,
     conflictsOnly: flags.conflicts,
+    delimiter:
+      flags.delimiter === undefined
+        ? undefined
+        : parseBytes(flags.delimiter, encodingOf(flags), '--delimiter'),
   });
+}
+
+/** Returns true for a key that a folder should have replaced. */
+function isBelowFolder({ key, folder }: ScanRow, { range, delimiter }: ScanRequest): boolean {
+  if (delimiter === undefined || folder === true || key === undefined) return false;
+  const name = key.group?.length ? (key.groupKey ?? noBytes) : key.key;
+  return Buffer.from(name).includes(Buffer.from(delimiter), range?.prefix.length);
 }
 
 function contentOf(name: 'scan' | 'count', { values, groups }: ScanFlags): ScanRequest_Content {
@@ -145,6 +200,7 @@ function resumeCommand(name: string, flags: ScanFlags, token: string): string {
     'limit',
     'values',
     'reverse',
+    'delimiter',
     'groups',
     'conflicts',
     'base64',
@@ -191,7 +247,11 @@ function plainTextOf(bytes: Uint8Array): string | undefined {
   return text !== undefined && isPlainText(text) && !/[\n\t]/.test(text) ? text : undefined;
 }
 
-function jsonLine({ key, result }: ScanRow): string {
+function jsonLine({ key, result, folder }: ScanRow): string {
   const state = result && stateJson(result);
-  return JSON.stringify({ key: key === undefined ? null : keyJson(key), ...state });
+  return JSON.stringify({
+    key: key === undefined ? null : keyJson(key),
+    folder: folder || undefined,
+    ...state,
+  });
 }

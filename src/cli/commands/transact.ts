@@ -35,7 +35,11 @@ export function addTransactCommand(program: Command, context: CommandContext): v
       .description('change or read several keys atomically')
       .addHelpText('after', help),
   )
-    .option('-b, --bucket <name>', 'linearizable bucket to use', 'default')
+    .option(
+      '-b, --bucket <name>',
+      'linearizable bucket to use, or BUCKET/GROUP to set the default group',
+      'default',
+    )
     .option(
       '--request-id <id>',
       'request ID of 32 hex digits; a retry within 10 minutes has the same outcome (default: random)',

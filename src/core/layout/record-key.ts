@@ -144,3 +144,13 @@ function isBucketCharacter(code: number): boolean {
     code === 0x2d
   );
 }
+
+/** Splits `bucket/group` at its first slash, which a bucket's name can't contain. */
+export function splitBucketGroup(text: string): {
+  readonly bucket: string;
+  readonly group: string | undefined;
+} {
+  const slash = text.indexOf('/');
+  if (slash < 0) return { bucket: text, group: undefined };
+  return { bucket: text.slice(0, slash), group: text.slice(slash + 1) };
+}

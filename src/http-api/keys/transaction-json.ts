@@ -2,6 +2,7 @@
 
 import { z } from '@hono/zod-openapi';
 import { invalid } from '../../core/failure.ts';
+import { splitBucketGroup } from '../../core/layout/record-key.ts';
 import {
   type Check,
   type Condition,
@@ -140,7 +141,10 @@ export function withJsonNames(text: string): string {
     .replace(/^keys(?=$|[[:])/, 'get');
 }
 
-function keyOf(bucket: string, { key, group }: z.output<typeof keySchema>): Key {
+/** `place` is a bucket, or `bucket/group` with the group of the keys that name none. */
+function keyOf(place: string, { key, group: own }: z.output<typeof keySchema>): Key {
+  const { bucket, group: shared } = splitBucketGroup(place);
+  const group = own ?? shared;
   if (group === undefined) return { bucket, key: bytesOfJson(key) };
   return { bucket, key: noBytes, group: bytesOfJson(group), groupKey: bytesOfJson(key) };
 }

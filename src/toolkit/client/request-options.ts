@@ -22,6 +22,7 @@ import { expandHome } from '../home-path.ts';
 import { type ByteEncoding, parseBase64, parseBytes } from '../output/bytes-text.ts';
 import { parseDurationMs } from '../output/duration-text.ts';
 import { readStdin, type Terminal, UsageError } from '../output/terminal.ts';
+import { acceptBucketGroup } from './bucket-group.ts';
 import { ClusterClient } from './client.ts';
 import { connectionSettings, type TargetFlags } from './connection-settings.ts';
 import { CallFailure } from './failure.ts';
@@ -116,10 +117,10 @@ export function addConnectionOptions(command: Command, timeout = '5s'): Command 
 }
 
 export function addKeyOptions(command: Command): Command {
-  return addConnectionOptions(command)
+  return acceptBucketGroup(addConnectionOptions(command))
     .optionsGroup('Key options:')
-    .option('-b, --bucket <name>', 'bucket to use', 'default')
-    .option('--group <group>', 'key group; the keys of a group are stored together in byte order')
+    .option('-b, --bucket <name>', 'bucket to use, or BUCKET/GROUP for a key group', 'default')
+    .option('--group <group>', 'key group; the keys of a group are stored together in one partition')
     .addOption(new Option('--base64', 'read and print keys and values as base64').conflicts('hex'))
     .addOption(new Option('--hex', 'read and print keys and values as hex').conflicts('base64'))
     .optionsGroup(noGroup);
