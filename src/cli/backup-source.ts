@@ -11,6 +11,7 @@ import { TimeLeft } from '../toolkit/output/progress-line.ts';
 import { clusterCommand } from '../toolkit/output/suggested-command.ts';
 import { UsageError } from '../toolkit/output/terminal.ts';
 import type { CommandRun } from '../toolkit/run-command.ts';
+import { parseBackupTime } from './past-time.ts';
 
 export interface SourceFlags extends ConnectionFlags {
   readonly repo?: string;
@@ -30,8 +31,8 @@ export function addSourceOptions(command: Command): Command {
     )
     .option(
       '--at <time>',
-      'use the newest backup in --repo that finished by this time, such as 2027-03-02T09:00Z (default: the newest)',
-      parseTime,
+      'use the newest backup in --repo that finished by this time or age, such as 2027-03-02T09:00Z or 2h (default: the newest)',
+      parseBackupTime,
     )
     .option('--allow-unproven', "accept an earlier release's backup that may hold part of a transaction");
 }
@@ -188,15 +189,4 @@ function withoutMisdated(
     `ignoring backups that are dated in the future. If this machine's clock is wrong, add --at ${finishedText(misdated)}`,
   );
   return plausible;
-}
-
-/** Requires a time zone, because a guess could select a backup from after the mistake. */
-function parseTime(text: string): number {
-  const [, day] = /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:?\d\d)$/.exec(text) ?? [];
-  const ms = Date.parse(text);
-  // Date.parse turns February 30 into a day in March.
-  if (day !== undefined && !Number.isNaN(ms) && new Date(day).toISOString().startsWith(day)) return ms;
-  throw new InvalidArgumentError(
-    'It must be a time with a time zone, such as 2027-03-02T09:00Z or 2027-03-02T10:00:30+01:00.',
-  );
 }

@@ -32,6 +32,8 @@ const groups: Readonly<Record<string, Readonly<Record<string, () => Promise<AddC
     update: async () => (await import('./commands/update.ts')).addUpdateCommand,
     touch: writes,
     resolve: async () => (await import('./commands/resolve.ts')).addResolveCommand,
+    history: async () => (await import('./commands/history.ts')).addHistoryCommand,
+    revert: async () => (await import('./commands/revert.ts')).addRevertCommand,
     transact: async () => (await import('./commands/transact.ts')).addTransactCommand,
     lock: async () => (await import('./commands/lock.ts')).addLockCommand,
   },

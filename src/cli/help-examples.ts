@@ -20,6 +20,11 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   update: ['kindred update visits --count 1', 'kindred update tags --add red --add blue'],
   touch: ['kindred touch session-42 --ttl 1h'],
   resolve: ['kindred resolve cart --merge'],
+  history: ['kindred history flags/checkout --bucket config --diff'],
+  revert: [
+    'kindred revert flags/checkout --bucket config',
+    'kindred revert --prefix flags/ --bucket config --to 10m --deletions-only --dry-run',
+  ],
   transact: [
     `echo '{"checks": [{"key": "ann", "atLeast": 30}], "writes": [{"key": "ann", "add": -30}, {"key": "ben", "add": 30}]}' | kindred transact --bucket bank`,
     `echo '{"get": ["ann", "ben"]}' | kindred transact --bucket bank`,

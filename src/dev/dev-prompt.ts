@@ -19,6 +19,7 @@ export const CLIENT_HELP = `put greeting "hello world", get greeting, delete gre
 /** The `kindred` commands that can be typed at the prompt. None of them needs interactive input. */
 const CLIENT_COMMANDS: readonly string[] = [
   ...['get', 'put', 'delete', 'touch', 'update', 'resolve', 'scan', 'ls', 'count', 'inspect', 'locate'],
+  ...['history', 'revert'],
   ...['buckets', 'bucket', 'cluster', 'region', 'top', 'repair', 'divergence', 'access', 'token', 'version'],
 ];
 

@@ -24,6 +24,20 @@ export function timestampText({ seconds, nanos }: Timestamp): string {
   return `${new Date(seconds * 1000).toISOString().slice(0, 19)}.${micros}Z`;
 }
 
+const timePattern = /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d(?::\d\d(?:\.(\d+))?)?(?:Z|[+-]\d\d:?\d\d)$/;
+
+/**
+ * Returns Unix microseconds, or `undefined` if the text is not a valid time. It requires a time zone, because a guess could select a state
+ * from after the mistake that the user wants to undo.
+ */
+export function microsOfTimeText(text: string): number | undefined {
+  const [, day, fraction = ''] = timePattern.exec(text) ?? [];
+  const ms = Date.parse(text);
+  // Date.parse turns February 30 into a day in March.
+  if (day === undefined || Number.isNaN(ms) || !new Date(day).toISOString().startsWith(day)) return undefined;
+  return ms * 1000 + Number(fraction.slice(3, 6).padEnd(3, '0'));
+}
+
 export function durationMsOf({ seconds, nanos }: Duration): number {
   return seconds * 1000 + nanos / 1e6;
 }

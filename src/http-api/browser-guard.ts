@@ -16,7 +16,9 @@ export interface BrowserGuardOptions {
 const exposedHeaders = [
   ...['ETag', 'Retry-After', 'WWW-Authenticate', 'Allow', 'Traceparent'],
   ...['Grpc-Status', 'Grpc-Message', 'Grpc-Status-Details-Bin'],
-  ...['Context', 'Metadata', 'Content-Type', 'Expires', 'Kind', 'Versions'].map((name) => `Kindred-${name}`),
+  ...['Context', 'Metadata', 'Content-Type', 'Expires', 'Kind', 'Versions', 'Existed'].map(
+    (name) => `Kindred-${name}`,
+  ),
 ].join(', ');
 
 export class BrowserGuard {

@@ -25,7 +25,7 @@ export const EXIT_CODE_HELP: string = `
 Exit codes of client commands:
   0  the command succeeded
   1  the command failed; a single write was not applied, but an import, restore,
-     rewind or range deletion keeps the changes that it has made
+     rewind, or deletion or revert of a range keeps the changes that it has made
   2  the command line or the input is invalid; nothing was written, except for the
      rows that an import read before the error
   3  the outcome of the write is unknown; retry with the same --request-id

@@ -8,17 +8,8 @@ import {
   readOptionsOf,
 } from '../../toolkit/client/request-options.ts';
 import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
+import { quote, quoteUnlessPlain, toBase64Url } from '../../toolkit/output/bytes-text.ts';
 import {
-  bytesText,
-  decodeText,
-  formatBytes,
-  isPlainText,
-  quote,
-  toBase64Url,
-} from '../../toolkit/output/bytes-text.ts';
-import { mergedLines } from '../../toolkit/output/merged-text.ts';
-import {
-  dataOf,
   dotsOf,
   getJson,
   ReplicaNames,
@@ -28,6 +19,7 @@ import {
 } from '../../toolkit/output/response-text.ts';
 import { keyCommand } from '../../toolkit/output/suggested-command.ts';
 import type { Terminal } from '../../toolkit/output/terminal.ts';
+import { printVersions } from '../../toolkit/output/value-output.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 
 export function addGetCommand(program: Command, context: CommandContext): void {
@@ -50,6 +42,12 @@ export function addGetCommand(program: Command, context: CommandContext): void {
         .choices(['all', 'latest', 'fail'])
         .default('all'),
     )
+    .addOption(
+      new Option(
+        '--at <point>',
+        "read from the key's history at a time such as 2027-03-02T09:00Z, an age such as 10m, or a version",
+      ).conflicts(['minContext', 'fallback', 'onConflict']),
+    )
     .option(
       '-v, --verbose',
       'print the content type, metadata, dot, clock, context and read report on standard error',
@@ -57,12 +55,13 @@ export function addGetCommand(program: Command, context: CommandContext): void {
     .action(clientAction(context, get));
 }
 
-type GetFlags = ReadFlags & { readonly verbose?: boolean };
+type GetFlags = ReadFlags & { readonly verbose?: boolean; readonly at?: string };
 
 async function get(run: CommandRun<GetFlags>, keyText: string): Promise<number> {
   const { client, flags, terminal } = run;
   run.key = keyText;
   const key = keyOf(keyText, flags);
+  if (flags.at !== undefined) return await (await import('./history.ts')).getAt(run, key, flags.at);
   const response = await client.query(KeyValueServiceDefinition, 'get', {
     key,
     options: readOptionsOf(flags),
@@ -88,17 +87,12 @@ async function printGet(
   const state = stateText(response.state);
   const [version] = response.versions;
   const names = new ReplicaNames(dotsOf(response.versions));
+  if (state !== 'unknown') await printVersions(terminal, flags, response);
   switch (state) {
-    case 'found':
-      if (version?.body?.$case === 'merged') terminal.out(`${mergedLines(version.body.value).join('\n')}\n`);
-      else if (version !== undefined) printValue(terminal, flags, dataOf(version) ?? new Uint8Array());
-      break;
     case 'absent':
       terminal.err('absent: the key was never written, was deleted, or has expired\n');
       break;
     case 'conflict':
-      // Loaded on demand, because most reads print no table.
-      terminal.out((await import('../../toolkit/output/table.ts')).siblingTable(response.versions, terminal));
       terminal.err(
         `conflict: the key has ${response.versions.length} siblings. To choose or merge them: ${keyCommand('resolve', keyText, flags)}\n` +
           `Or put the merged value yourself with --context ${toBase64Url(response.context)}\n`,
@@ -123,31 +117,4 @@ async function printGet(
   terminal.err(`context  ${toBase64Url(response.context)}\n`);
   if (response.revision !== undefined) terminal.err(`revision ${response.revision}\n`);
   if (response.report !== undefined) terminal.err(`read     ${readReportText(response.report)}\n`);
-}
-
-/** A line break in a writer's text could otherwise pass for the start of another field. */
-function quoteUnlessPlain(text: string): string {
-  const quoted = quote(text);
-  return quoted === `"${text}"` ? text : quoted;
-}
-
-/** Writes the exact bytes to a pipe. On a terminal, ends the value with a line break and never prints raw control characters. */
-function printValue(terminal: Terminal, flags: ReadFlags, data: Uint8Array): void {
-  const encoding = encodingOf(flags);
-  if (encoding !== 'text') {
-    terminal.out(`${formatBytes(data, encoding)}\n`);
-    return;
-  }
-  if (!terminal.outIsTerminal) {
-    terminal.out(data);
-    return;
-  }
-  const text = decodeText(data);
-  if (text !== undefined && isPlainText(text)) terminal.out(text.endsWith('\n') ? text : `${text}\n`);
-  else {
-    terminal.out(`${formatBytes(data, 'base64')}\n`);
-    terminal.err(
-      `${bytesText(data.length)} shown as base64, because the value is not plain text. To save the exact bytes, add > FILE\n`,
-    );
-  }
 }

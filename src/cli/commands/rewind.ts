@@ -5,27 +5,23 @@ import { clusterCalls } from '../../backup/rewind/key-calls.ts';
 import type { KeyOutcome } from '../../backup/rewind/key-rewind.ts';
 import { liveBucket } from '../../backup/rewind/live-bucket.ts';
 import { originNote } from '../../backup/rewind/origin-note.ts';
-import { RewindRun, type RewindTotals } from '../../backup/rewind/rewind-run.ts';
+import { RewindRun } from '../../backup/rewind/rewind-run.ts';
 import { grouped } from '../../core/failure.ts';
 import { shellWord } from '../../core/shell-words.ts';
-import type { Key } from '../../gen/kindred/v1/types.ts';
 import { asFailure, CallFailure } from '../../toolkit/client/failure.ts';
-import { addKeyOptions, encodingOf, type RangeFlags, rangeOf } from '../../toolkit/client/request-options.ts';
+import { addKeyOptions, type RangeFlags, rangeOf } from '../../toolkit/client/request-options.ts';
 import { CLIENT_EXIT } from '../../toolkit/exit-code.ts';
-import { formatBytes } from '../../toolkit/output/bytes-text.ts';
 import { TimeLeft } from '../../toolkit/output/progress-line.ts';
-import { keyJson, keyText } from '../../toolkit/output/response-text.ts';
 import { bucketWords, clusterCommand, optionWords } from '../../toolkit/output/suggested-command.ts';
 import { UsageError } from '../../toolkit/output/terminal.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
 import { addSourceOptions, openSource, type SourceFlags, singleValue } from '../backup-source.ts';
+import { addUndoOptions, requireConfirmation, type UndoFlags, UndoReport } from '../undo-report.ts';
 
-interface RewindFlags extends RangeFlags, SourceFlags {
+interface RewindFlags extends RangeFlags, SourceFlags, UndoFlags {
   readonly only?: string;
   readonly missingOnly?: boolean;
   readonly deleteNew?: boolean;
-  readonly dryRun?: boolean;
-  readonly confirm?: string;
 }
 
 export function addRewindCommand(program: Command, context: CommandContext): void {
@@ -45,9 +41,8 @@ export function addRewindCommand(program: Command, context: CommandContext): voi
       new Option('--delete-new', 'also delete the keys that the backup does not have').conflicts(
         'missingOnly',
       ),
-    )
-    .option('--dry-run', 'list the keys that would change, without changing them')
-    .option('--confirm <bucket>', 'name of the bucket again, to confirm the rewind')
+    );
+  addUndoOptions(command, 'the rewind')
     .hook('preAction', () => {
       const { key, cert } = command.opts<RewindFlags>();
       if (key !== undefined && cert === undefined && !existsSync(key))
@@ -64,10 +59,10 @@ async function rewind(run: CommandRun<RewindFlags>, directory: string | undefine
   const empty = (['only', 'prefix'] as const).find((flag) => flags[flag] === '');
   if (empty !== undefined) throw new UsageError(`--${empty} is empty: specify a value or omit the option`);
   const range = rangeOf({ ...flags, ...(only !== undefined && { prefix: only }) });
-  if (!dryRun && flags.confirm !== name)
-    throw new UsageError(
-      `a rewind discards what was written to these keys of bucket ${name} after the backup. To see what would change, add --dry-run. To confirm, add --confirm ${shellWord(name)}`,
-    );
+  requireConfirmation(
+    flags,
+    `a rewind discards what was written to these keys of bucket ${name} after the backup`,
+  );
   const { backup, buckets } = await openSource(run, directory, name);
   const { begun, finished, configuration } = backup.manifest;
   const settings = configuration.buckets.find((one) => one.name === name) ?? { name };
@@ -98,7 +93,12 @@ async function rewind(run: CommandRun<RewindFlags>, directory: string | undefine
       signal,
       nowMicros: () =>
         typeof timeMs === 'number' ? Math.floor((timeMs + performance.now() - startedMs) * 1_000) : undefined,
-      onKey: (key, outcome) => printKey(run, key, outcome),
+      onKey: (key, outcome): Promise<void> =>
+        report.printKey(
+          key,
+          outcome.kind,
+          outcome.kind === 'failed' ? outcome.problem : reasons[outcome.kind],
+        ),
       onProgress(phase, fraction) {
         if (phase !== shown.phase) shown = { phase, timeLeft: new TimeLeft() };
         run.progress.show(() => `${name}: ${phase}: ${shown.timeLeft.text(fraction)}`);
@@ -106,9 +106,10 @@ async function rewind(run: CommandRun<RewindFlags>, directory: string | undefine
     },
   );
   const { totals } = rewindRun;
+  const report = new UndoReport(run, 'rewind', totals);
   const result = (done: boolean): object => ({ bucket: name, begun, dryRun, done, ...totals, notes });
   // --at selects a backup by the time that it finished.
-  const summary = (): string => `${name}: ${totalsText(totals, dryRun)} (backup from ${finished ?? begun})\n`;
+  const summary = (): string => `${report.totalsText} (backup from ${finished ?? begun})`;
   const selection = optionWords(flags, 'only', 'prefix', 'base64', 'hex', 'missingOnly', 'deleteNew');
   const words = [...backup.words, ...bucketWords(flags), ...selection, '--confirm', name];
   const confirmed = clusterCommand(flags, 'rewind', ...words);
@@ -118,20 +119,16 @@ async function rewind(run: CommandRun<RewindFlags>, directory: string | undefine
   try {
     await rewindRun.run();
   } catch (error) {
-    run.note(summary().trimEnd());
-    if (!dryRun) run.note(`The rewind is incomplete. To finish it: ${confirmed}`);
+    report.printFailure(summary(), confirmed);
     throw error;
   }
   for (const note of closingNotes(rewindRun, restore)) {
     notes.push(note);
     run.note(note);
   }
-  run.print(result(!signal.aborted), summary());
-  const { created, replaced, deleted, failed } = totals;
-  if (signal.aborted) run.note(dryRun ? 'interrupted' : `interrupted. To finish the rewind: ${confirmed}`);
-  else if (dryRun && created + replaced + deleted > 0) run.note(`To make these changes: ${confirmed}`);
-  else if (Object.values(totals).every((count) => count === 0)) run.note(noKeysText(flags));
-  return signal.aborted || failed > 0 ? CLIENT_EXIT.failed : CLIENT_EXIT.ok;
+  run.print(result(!signal.aborted), `${summary()}\n`);
+  report.printNextStep(confirmed, noKeysText(flags));
+  return signal.aborted || totals.failed > 0 ? CLIENT_EXIT.failed : CLIENT_EXIT.ok;
 }
 
 function closingNotes({ totals, needingRoom, denial }: RewindRun, restore: string): readonly string[] {
@@ -146,40 +143,10 @@ function closingNotes({ totals, needingRoom, denial }: RewindRun, restore: strin
   ];
 }
 
-const plannedVerbs: Partial<Record<KeyOutcome['kind'], string>> = {
-  created: 'create',
-  replaced: 'replace',
-  deleted: 'delete',
-};
 const reasons: Partial<Record<KeyOutcome['kind'], string>> = {
   skipped: 'it has a TTL, so it may be a lock',
   raced: 'another client wrote it during the rewind',
 };
-
-/** A dry run lists every key that differs. A real run lists only those that it didn't put back. */
-async function printKey(run: CommandRun<RewindFlags>, key: Key, outcome: KeyOutcome): Promise<void> {
-  const { kind } = outcome;
-  const verb = run.flags.dryRun === true ? plannedVerbs[kind] : undefined;
-  const reason = kind === 'failed' ? outcome.problem : reasons[kind];
-  if (verb === undefined && reason === undefined) return;
-  const encoding = encodingOf(run.flags);
-  const names = key.group?.length ? [key.group, key.groupKey ?? key.key] : [key.key];
-  const text = encoding === 'text' ? keyText(key) : names.map((one) => formatBytes(one, encoding)).join(' ');
-  run.print(
-    { key: keyJson(key), outcome: kind, reason },
-    verb === undefined ? `${kind} ${text}: ${reason}\n` : `would ${verb} ${text}\n`,
-  );
-  await run.terminal.outTaken?.();
-}
-
-function totalsText(totals: RewindTotals, dryRun: boolean): string {
-  const parts = Object.entries(totals).flatMap(([kind, count]) => {
-    const verb = plannedVerbs[kind as KeyOutcome['kind']];
-    if (count === 0 && kind !== 'unchanged') return [];
-    return [`${grouped(count)} ${dryRun && verb !== undefined ? `to ${verb}` : kind}`];
-  });
-  return parts.join(', ');
-}
 
 function noKeysText({ bucket, group, prefix, only, repo }: RewindFlags): string {
   const mayBeGrouped = group === undefined && (prefix ?? only) !== undefined;

@@ -59,7 +59,7 @@ async function transact(
   const { client, flags, terminal } = run;
   const options = writeOptionsOf(flags);
   const { json, text } = await readJson(file, flags.encoding, terminal);
-  const { transactionOf, notAppliedOf, withJsonNames } = await import(
+  const { transactionOf, countsJson, notAppliedOf, withJsonNames } = await import(
     '../../http-api/keys/transaction-json.ts'
   );
   try {
@@ -73,7 +73,7 @@ async function transact(
       options: announced,
     });
     const { applied, failedCheck = null, revisions, replayed } = response;
-    run.print({ applied, failedCheck, revisions, replayed, requestId }, () => {
+    run.print({ applied, failedCheck, revisions, replayed, counts: countsJson(response), requestId }, () => {
       if (applied) terminal.out(replayed ? 'applied by an earlier attempt\n' : 'applied\n');
       else run.note(notAppliedOf(response).message);
     });

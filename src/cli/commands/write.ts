@@ -3,6 +3,7 @@
 import { type Command, Option } from 'commander';
 import type { Duration } from '../../gen/google/protobuf/duration.ts';
 import {
+  type DeleteResponse,
   KeyValueServiceDefinition,
   PutRequest,
   type PutResponse,
@@ -33,14 +34,25 @@ import {
   dotJson,
   keyJson,
   ReplicaNames,
+  stateJson,
   writeReportJson,
   writeReportText,
 } from '../../toolkit/output/response-text.ts';
 import { UsageError } from '../../toolkit/output/terminal.ts';
+import { printVersions } from '../../toolkit/output/value-output.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
+import { listUnder } from '../help.ts';
 import { UINT32_MAX, wholeNumber } from '../number-options.ts';
 
+const previousHelp = 'print the value that this write replaces, instead of the context';
+
+interface DeleteFlags extends RangeDeletionFlags {
+  readonly returnPrevious?: boolean;
+  readonly purge?: boolean;
+}
+
 interface PutFlags extends WriteFlags, ConditionFlags {
+  readonly returnPrevious?: boolean;
   readonly file?: string;
   readonly blind?: string;
   readonly ttl?: string;
@@ -67,6 +79,7 @@ export function addWriteCommands(program: Command, context: CommandContext): voi
     .addOption(blindOption())
     .option('--ttl <duration>', 'expire the value after this long, such as 30s, 5m or 1h')
     .option('--keep-ttl', 'keep the expiration time of the value that this write replaces')
+    .option('--return-previous', previousHelp)
     .option('--content-type <type>', 'content type to store with the value')
     .addOption(repeatableOption('--metadata <name=value>', 'metadata to store with the value; repeatable'))
     .action(clientAction(context, put));
@@ -78,11 +91,12 @@ export function addWriteCommands(program: Command, context: CommandContext): voi
   )
     .option('--ttl <duration>', 'expire the value after this long, such as 30s, 5m or 1h')
     .option('--never', 'remove the expiration time')
+    .option('--return-value', 'print the value instead of the context')
     .action(clientAction(context, touch));
 }
 
 function addDeleteCommand(program: Command, context: CommandContext): void {
-  addConditionOptions(
+  const command = addConditionOptions(
     addWriteOptions(
       program
         .command('delete [key]')
@@ -94,6 +108,8 @@ function addDeleteCommand(program: Command, context: CommandContext): void {
         ),
     ),
   )
+    .option('--return-previous', previousHelp)
+    .option('--purge', "also erase the key's history, for example if it holds a secret")
     .option('--prefix <prefix>', 'delete the keys that start with this prefix')
     .option('--start <key>', 'first key of the range (inclusive)')
     .option('--end <key>', 'end of the range (exclusive)')
@@ -122,6 +138,14 @@ function addDeleteCommand(program: Command, context: CommandContext): void {
       ]),
     )
     .action(clientAction(context, deleteKeys));
+  const ofRange = ['--prefix', '--start', '--end', '--whole-group', '--whole-bucket', '--dry-run'];
+  listUnder(command, 'Range options:', [
+    ...ofRange,
+    '--written-before',
+    '--keys-per-second',
+    '--local',
+    '--cancel',
+  ]);
 }
 
 async function put(
@@ -137,6 +161,7 @@ async function put(
     key,
     causality: causalityOf(flags),
     expiry: putExpiryOf(flags),
+    returnPrevious: flags.returnPrevious,
     ...conditionOf(flags),
     value: {
       data: await valueBytesOf(valueText, flags, terminal),
@@ -148,11 +173,11 @@ async function put(
     ...request,
     options: announcedOptions(run, options),
   });
-  return printWritten(run, key, response);
+  return await printWritten(run, key, response, flags.returnPrevious && 'previous');
 }
 
 async function touch(
-  run: CommandRun<WriteFlags & { ttl?: string; never?: boolean }>,
+  run: CommandRun<WriteFlags & { ttl?: string; never?: boolean; returnValue?: boolean }>,
   keyText: string,
 ): Promise<number> {
   const { client, flags } = run;
@@ -161,26 +186,39 @@ async function touch(
   const options = writeOptionsOf(flags);
   const context = parseContext(flags.context, '--context') ?? new Uint8Array();
   const expiry = touchExpiryOf(flags);
-  const request = { key, context, expiry, options: announcedOptions(run, options) };
+  const request = {
+    key,
+    context,
+    expiry,
+    returnValue: flags.returnValue,
+    options: announcedOptions(run, options),
+  };
   const response = await client.mutate(KeyValueServiceDefinition, 'touch', request);
   if (!response.applied) run.note('absent: nothing to touch');
-  printWritten(run, key, response);
-  return response.applied ? CLIENT_EXIT.ok : CLIENT_EXIT.absent;
+  const exit = await printWritten(run, key, response, flags.returnValue && 'current');
+  return response.applied ? exit : CLIENT_EXIT.absent;
 }
 
-async function deleteKeys(run: CommandRun<RangeDeletionFlags>, keyText: string | undefined): Promise<number> {
-  if (keyText === undefined) return (await import('../../toolkit/client/range-deletion.ts')).deleteRange(run);
+async function deleteKeys(run: CommandRun<DeleteFlags>, keyText: string | undefined): Promise<number> {
   const { flags } = run;
+  const { purge, returnPrevious } = flags;
+  if (keyText === undefined && (purge ?? returnPrevious) !== undefined)
+    throw new UsageError(
+      `${purge ? '--purge' : '--return-previous'} applies to a single key, but KEY is missing`,
+    );
+  if (keyText === undefined) return (await import('../../toolkit/client/range-deletion.ts')).deleteRange(run);
   run.key = keyText;
   checkIsOneKey(flags);
   const key = keyOf(keyText, flags);
   const options = writeOptionsOf(flags);
-  const request = { key, causality: causalityOf(flags), ...conditionOf(flags) };
+  const request = { key, causality: causalityOf(flags), ...conditionOf(flags), purge, returnPrevious };
   const response = await run.client.mutate(KeyValueServiceDefinition, 'delete', {
     ...request,
     options: announcedOptions(run, options),
   });
-  return printWritten(run, key, response);
+  if (response.existed === false && returnPrevious !== true) run.note('the key was already absent');
+  else if (response.existed === true && run.terminal.errIsTerminal) run.note('deleted');
+  return await printWritten(run, key, response, returnPrevious && 'previous');
 }
 
 /** Announces a write, and returns the options to send. The write counts as a retry if the user supplied the request ID. */
@@ -230,20 +268,35 @@ function metadataOf(entries: readonly string[]): { [name: string]: string } {
 }
 
 /** The response to a put, a delete or a touch. */
-type Written = Pick<PutResponse, 'context' | 'report'> & Partial<PutResponse>;
+type Written = Pick<PutResponse, 'context' | 'report'> & Partial<DeleteResponse>;
 
 /**
- * Prints the context on standard output and the rest on standard error. Returns the exit code, which is 1 if a condition failed.
+ * Prints the context, or the state that the user has `asked` for, on standard output and the rest on standard error. Returns the exit code,
+ * which is 1 if a condition failed.
  */
-function printWritten({ terminal, flags, requestId }: CommandRun, key: Key, written: Written): number {
+async function printWritten(
+  { terminal, flags, requestId }: CommandRun<WriteFlags>,
+  key: Key,
+  written: Written,
+  asked: 'previous' | 'current' | false | undefined,
+): Promise<number> {
   const context = toBase64Url(written.context);
-  const { applied = true, revision } = written;
-  const exit = applied || revision === undefined ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
+  const { applied = true, revision, existed } = written;
+  const state = asked ? written[asked] : undefined;
+  let exit: number = applied || revision === undefined ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
+  if (asked && applied && state === undefined) {
+    terminal.err(
+      'the write was applied, but the node did not return the value. Either it runs an earlier release, or an earlier attempt made the write\n',
+    );
+    exit = CLIENT_EXIT.outputLost;
+  }
   if (flags.json === true) {
     const response = {
       key: keyJson(key),
       applied,
       ...(revision !== undefined && { revision }),
+      existed,
+      ...(asked && state && { [asked]: stateJson(state) }),
       dot: dotJson(written.dot),
       context,
       requestId,
@@ -252,8 +305,10 @@ function printWritten({ terminal, flags, requestId }: CommandRun, key: Key, writ
     terminal.out(`${JSON.stringify(response)}\n`);
     return exit;
   }
-  terminal.out(`${context}\n`);
-  if (exit !== CLIENT_EXIT.ok)
+  if (!asked) terminal.out(`${context}\n`);
+  if (state !== undefined) await printVersions(terminal, flags, state);
+  if (applied && state?.versions.length === 0) terminal.err('absent: the key had no value\n');
+  if (exit === CLIENT_EXIT.failed)
     terminal.err(`the condition failed, so nothing was written: the key is at revision ${revision}\n`);
   if (!terminal.errIsTerminal) return exit;
   if (revision !== undefined && applied) terminal.err(`revision ${revision}; `);

@@ -1,6 +1,7 @@
 /** Conditional requests (RFC 9110, section 13). A key's ETag is its revision in quotation marks. */
 
 import { z } from '@hono/zod-openapi';
+import { invalid } from '../../core/failure.ts';
 import { type Condition, GetResponse_State, KeyValueServiceDefinition } from '../../gen/kindred/v1/kv.ts';
 import { type Key, ReadOptions, WriteOutcome } from '../../gen/kindred/v1/types.ts';
 import { RpcError } from '../../grpc-server/rpc-error.ts';
@@ -43,6 +44,12 @@ export function conditionOf(
   if (tags === '*') return { test: { $case: 'present', value: true } };
   if (revisionTag.test(tags)) return hasRevision(Number(tags.slice(1, -1)));
   return chooseRevision(exchange, key, revisionsOf(tags));
+}
+
+/** Throws OperationError if the request has a condition, because ignoring it would apply a write that the caller meant to guard. */
+export function rejectConditions({ request }: Exchange, what: string): void {
+  for (const name of Object.keys(conditionHeaders))
+    if (name.toLowerCase() in request.headers) throw invalid(name, `is not supported with ${what}`);
 }
 
 /** Compares a list of tags with the revision of a key that has a value. Weak tags never match. */

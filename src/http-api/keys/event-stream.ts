@@ -19,7 +19,10 @@ export function* eventLines(type: string, data: object): Generator<string, void>
   yield '\n';
 }
 
+const streams = new WeakSet<ServerResponse>();
+
 export function startEvents(response: ServerResponse): void {
+  streams.add(response);
   // Without X-Accel-Buffering, nginx would hold back the events.
   response.writeHead(200, { ...dataHeaders(), 'Content-Type': eventStreamType, 'X-Accel-Buffering': 'no' });
   response.write(`retry: ${reconnectMs}\n\n`);
@@ -33,7 +36,8 @@ export function startEvents(response: ServerResponse): void {
  */
 export function endEvents(response: ServerResponse, error: RpcError): boolean {
   const { method, url = '', headers } = response.req;
-  if (method !== 'GET' || !/^\/v1\/buckets\/[^/]+\/watch(?:\?|$)/.test(url)) return false;
+  const isWatch = method === 'GET' && /^\/v1\/buckets\/[^/]+\/watch(?:\?|$)/.test(url);
+  if (!isWatch && !streams.has(response)) return false;
   const { status, document } = problemOf(error, method);
   if (!response.headersSent) {
     if (headers.accept?.includes(eventStreamType) !== true || (status !== 429 && status < 500)) return false;

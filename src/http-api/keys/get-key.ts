@@ -1,17 +1,20 @@
 /** GET and HEAD of one key. */
 
 import { z } from '@hono/zod-openapi';
+import { type GetHistoryRequest, HistoryServiceDefinition } from '../../gen/kindred/v1/history.ts';
 import { type GetResponse, GetResponse_State, KeyValueServiceDefinition } from '../../gen/kindred/v1/kv.ts';
-import { ConflictMode, type ConsistencyLevel } from '../../gen/kindred/v1/types.ts';
+import { ConflictMode, type ConsistencyLevel, Version } from '../../gen/kindred/v1/types.ts';
 import { timestampText } from '../../grpc-server/protobuf-time.ts';
 import type { Exchange } from '../exchange.ts';
 import { problemContentType, problemOf } from '../problem.ts';
 import { traceError } from '../request-span.ts';
 import { unaryRpc } from '../rpc.ts';
 import { matches } from './conditions.ts';
+import { point } from './history-json.ts';
 import { crdtJson, stateJson, stateSchema } from './key-json.ts';
 import {
   choice,
+  exclusive,
   keyOf,
   keyPath,
   keyQuery,
@@ -26,6 +29,7 @@ import { type Route, route } from './route.ts';
 import { addValueHeaders } from './stored-headers.ts';
 
 const get = unaryRpc(KeyValueServiceDefinition, 'get');
+const getHistory = unaryRpc(HistoryServiceDefinition, 'getHistory');
 
 const conflictModes = new Map([
   ['all', ConflictMode.CONFLICT_MODE_RETURN_ALL],
@@ -47,6 +51,9 @@ const query = {
   'on-conflict': choice(
     conflictModes,
     'Whether to list all siblings, return the latest, or fail. By default, the read fails and lists them, unless `format` is `json`.',
+  ),
+  at: point(
+    "Reads the key's state at this point of its history. The response has the context of the current state, and no ETag.",
   ),
   format: z
     .enum(['raw', 'json'])
@@ -116,10 +123,26 @@ export const getKey: Route = route(
       omitData: false,
       fallback: query.fallback ?? [],
     };
-    const found = await get(exchange, { key: keyOf(params, query), options });
+    const key = keyOf(params, query);
+    const { at } = query;
+    if (at !== undefined && query['on-conflict'] === ConflictMode.CONFLICT_MODE_PICK_LATEST)
+      throw exclusive('at', 'on-conflict=latest');
+    const found = await (at === undefined
+      ? get(exchange, { key, options })
+      : getAt(exchange, {
+          key,
+          at,
+          options: { ...options, onConflict: ConflictMode.CONFLICT_MODE_UNSPECIFIED },
+        }));
     const { state, context, revision } = found;
     if (state === GetResponse_State.STATE_ABSENT)
-      throw stateError(404, 'the key was never written, was deleted, or has expired', context);
+      throw stateError(
+        404,
+        at === undefined
+          ? 'the key was never written, was deleted, or has expired'
+          : 'the key had no value at that point',
+        context,
+      );
     if (state === GetResponse_State.STATE_CONFLICT)
       return sendSiblings(exchange, found, query['on-conflict'] !== undefined || query.format === 'json');
     if (ifMatch !== undefined && !matches(ifMatch, revision))
@@ -133,6 +156,17 @@ export const getKey: Route = route(
     exchange.response.writeHead(304, keyHeaders(context, revision)).end();
   },
 );
+
+async function getAt(
+  exchange: Exchange,
+  request: Pick<GetHistoryRequest, 'key' | 'at' | 'options'>,
+): Promise<GetResponse> {
+  const { entries, context } = await getHistory(exchange, { ...request, limit: 0, omitData: false });
+  const hasValue = entries.some(({ body }) => body?.$case === 'value');
+  const state = entries.length > 1 ? GetResponse_State.STATE_CONFLICT : GetResponse_State.STATE_FOUND;
+  const versions = entries.map((entry) => Version.create(entry));
+  return { state: hasValue ? state : GetResponse_State.STATE_ABSENT, versions, context, report: undefined };
+}
 
 /** Many HTTP clients treat status 300 as a success, so a program that hasn't asked for a list gets the siblings as a part of an error. */
 function sendSiblings(exchange: Exchange, found: GetResponse, expectsList: boolean): Promise<void> {

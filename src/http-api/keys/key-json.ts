@@ -65,7 +65,7 @@ export const crdtSchema = z
     description: 'The value of a CRDT. Each type has the same name as the change that updates it.',
   });
 
-const versionSchema = z
+export const versionSchema = z
   .object({
     ...valueShape,
     value: bytesSchema.optional(),
@@ -127,7 +127,11 @@ export function crdtJson(value: MergedValue): z.output<typeof crdtSchema> {
   };
 }
 
-function versionJson({ body, writtenAt, expireTime }: Version): z.output<typeof versionSchema> {
+export function versionJson({
+  body,
+  writtenAt,
+  expireTime,
+}: Pick<Version, 'body' | 'writtenAt' | 'expireTime'>): z.output<typeof versionSchema> {
   return {
     ...(body?.$case === 'value' && valueJson(body.value)),
     ...(body?.$case === 'merged' && { crdt: crdtJson(body.value) }),

@@ -8,6 +8,7 @@ import { Rejection, sendProblem } from '../problem.ts';
 import type { Target } from '../request-span.ts';
 import { endEvents } from './event-stream.ts';
 import { getKey } from './get-key.ts';
+import { getHistory, revertKey, revertRange } from './history-routes.ts';
 import { listKeys } from './list-keys.ts';
 import { openApiDocument } from './openapi-document.ts';
 import { dataHeaders, httpErrorOf, sendJson } from './responses.ts';
@@ -15,9 +16,21 @@ import type { Route } from './route.ts';
 import { transact } from './transact.ts';
 import { tokenText } from './url-bytes.ts';
 import { watchKeys } from './watch-keys.ts';
-import { deleteKey, putKey, updateKey } from './write-key.ts';
+import { deleteKey, putKey, touchKey, updateKey } from './write-key.ts';
 
-const routes: readonly Route[] = [getKey, putKey, updateKey, deleteKey, listKeys, watchKeys, transact];
+const routes: readonly Route[] = [
+  getKey,
+  putKey,
+  updateKey,
+  deleteKey,
+  touchKey,
+  listKeys,
+  watchKeys,
+  transact,
+  getHistory,
+  revertKey,
+  revertRange,
+];
 let document: object | undefined;
 
 type Handler = Pick<Route, 'rpc' | 'serve'>;
@@ -48,7 +61,7 @@ for (const path of resources.keys())
   router.add('ALL', path.replace('{bucket}', ':bucket').replace('{key}', ':key{.*}'), path);
 
 /** Most clients shorten `/v1/buckets/../keys` to `/v1/keys`, so such a path refers to the bucket named `..`. */
-const shortenedPrefix = /^\/v1\/(?=keys|watch|transaction)/;
+const shortenedPrefix = /^\/v1\/(?=keys|watch|transaction|touch|history|revert)/;
 
 function matchOf(path: string): [template: string, params: Record<string, string>] | undefined {
   const match =

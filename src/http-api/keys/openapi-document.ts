@@ -1,5 +1,6 @@
 import { OpenAPIHono, type RouteConfig } from '@hono/zod-openapi';
 import { softwareVersion } from '../../config/software-version.ts';
+import { progressSchema } from './history-routes.ts';
 import type { Route } from './route.ts';
 import { changeSchema } from './watch-keys.ts';
 
@@ -8,8 +9,9 @@ export function openApiDocument(routes: readonly Route[]): object {
   const app = new OpenAPIHono();
   const registry = app.openAPIRegistry;
   registry.registerComponent('securitySchemes', 'accessToken', { type: 'http', scheme: 'bearer' });
-  // OpenAPI 3.1 has no way to describe the events of a stream, so nothing else refers to this schema.
+  // OpenAPI 3.1 has no way to describe the events of a stream, so nothing else refers to these schemas.
   registry.register('KeyChange', changeSchema);
+  registry.register('RevertProgress', progressSchema);
   for (const { config } of routes) {
     registry.registerPath(config);
     if (config.method === 'get') registry.registerPath(headOf(config));
@@ -20,7 +22,7 @@ export function openApiDocument(routes: readonly Route[]): object {
       title: 'Kindred',
       version: softwareVersion,
       description:
-        'Reads, writes, lists and watches keys. Unknown and repeated query parameters are rejected.',
+        'Reads, writes, lists, watches and reverts keys. Unknown and repeated query parameters are rejected.',
     },
     // The URL is relative to /v1/openapi.json, so it includes any path prefix that a proxy adds.
     servers: [{ url: '..' }],

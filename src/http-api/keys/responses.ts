@@ -81,6 +81,8 @@ const httpNames: ReadonlyMap<string, string> = new Map(
     context: 'Kindred-Context',
     conflicts_only: 'conflicts',
     consistency: 'level',
+    whole_bucket: 'whole-bucket',
+    written_before: 'written-before',
     report_expiry: 'report-expiry',
     resume_token: 'resume',
   }),
@@ -135,6 +137,8 @@ const headerDescriptions = {
   'Kindred-Context': "The key's context. Send it with the next write to replace the versions that it covers.",
   'Kindred-Versions':
     'The number of versions right after the write, or 0 if unknown. More than 1 means siblings.',
+  'Kindred-Existed':
+    'Whether the key had a value just before the deletion. It is missing if that is unknown.',
   'Kindred-Metadata': "The value's metadata, encoded like a query string.",
   'Kindred-Content-Type':
     "The stored content type, percent-encoded, if it isn't a valid `Content-Type` header.",

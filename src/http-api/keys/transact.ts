@@ -11,7 +11,13 @@ import { keyJson, keySchema, stateJson, stateSchema } from './key-json.ts';
 import { bucketPath, writeHeaders, writeOptionsOf } from './parameters.ts';
 import { dataHeaders, described, problem, sendJson } from './responses.ts';
 import { type Route, route } from './route.ts';
-import { notAppliedOf, transactionOf, transactionSchema, withJsonNames } from './transaction-json.ts';
+import {
+  countsJson,
+  notAppliedOf,
+  transactionOf,
+  transactionSchema,
+  withJsonNames,
+} from './transaction-json.ts';
 import { bodyProblems, jsonOf } from './write-key.ts';
 
 const write = unaryRpc(KeyValueServiceDefinition, 'transact');
@@ -26,6 +32,11 @@ const resultSchema = z
     replayed: z
       .boolean()
       .openapi({ description: 'Whether an earlier request with the same `Idempotency-Key` applied it.' }),
+    counts: z
+      .array(z.object({ write: z.int(), path: z.array(z.string()), count: z.string() }))
+      .openapi({
+        description: 'The new count of each counter that the caller may read, with its position in `writes`.',
+      }),
     results: z.array(keySchema.extend(stateSchema.shape)),
   })
   .partial()
@@ -82,7 +93,7 @@ export const transact: Route = route(
     const options = writeOptionsOf(query, headers);
     const response = await write(exchange, { ...transaction.request, options }).catch(rethrow);
     const { applied, revisions, replayed } = response;
-    if (applied) return send({ applied, revisions, replayed });
+    if (applied) return send({ applied, revisions, replayed, counts: countsJson(response) });
     const { message, field } = notAppliedOf(response);
     throw new Rejection(412, message, field);
   },

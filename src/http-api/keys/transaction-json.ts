@@ -126,6 +126,11 @@ export function transactionOf(bucket: string, json: unknown, source: Buffer): Js
   return { kind: 'read', keys };
 }
 
+/** A count is a string, because it has 64 bits. */
+export function countsJson({ counts }: TransactResponse): { write: number; path: string[]; count: string }[] {
+  return counts.map(({ mutation, path, value }) => ({ write: mutation, path, count: value }));
+}
+
 /** Explains why a transaction was not applied. */
 export function notAppliedOf({ failedCheck }: TransactResponse): { field: string; message: string } {
   const field = failedCheck === undefined ? 'lease' : `checks[${failedCheck}]`;

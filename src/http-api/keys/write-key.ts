@@ -1,10 +1,12 @@
-/** PUT, DELETE and PATCH of one key. */
+/** The routes that write one key. */
 
+import type { OutgoingHttpHeaders } from 'node:http';
 import { z } from '@hono/zod-openapi';
 import { invalid } from '../../core/failure.ts';
 import {
   type Change,
   type DeleteResponse,
+  type GetResponse,
   KeyValueServiceDefinition,
   type PutRequest,
 } from '../../gen/kindred/v1/kv.ts';
@@ -13,9 +15,9 @@ import { boundedJsonText } from '../bounded-json.ts';
 import { parseExactly } from '../exact-json.ts';
 import type { Exchange } from '../exchange.ts';
 import { unaryRpc } from '../rpc.ts';
-import { conditionHeaders, conditionOf, falseCondition } from './conditions.ts';
+import { conditionHeaders, conditionOf, falseCondition, rejectConditions } from './conditions.ts';
 import { changesOf, changesSchema } from './crdt-changes.ts';
-import { crdtJson, crdtSchema } from './key-json.ts';
+import { crdtJson, crdtSchema, stateJson, stateSchema } from './key-json.ts';
 import {
   choice,
   exclusive,
@@ -29,12 +31,21 @@ import {
   writeOptionsOf,
   writeQuery,
 } from './parameters.ts';
-import { binarySchema, described, keyHeaders, problem, type ResponseConfig, sendJson } from './responses.ts';
+import {
+  binarySchema,
+  described,
+  keyHeaders,
+  problem,
+  type ResponseConfig,
+  sendJson,
+  stateError,
+} from './responses.ts';
 import { type Parsed, type Route, route } from './route.ts';
 import { contentTypeOf, metadataOf } from './stored-headers.ts';
 
 const put = unaryRpc(KeyValueServiceDefinition, 'put');
 const remove = unaryRpc(KeyValueServiceDefinition, 'delete');
+const touch = unaryRpc(KeyValueServiceDefinition, 'touch');
 const update = unaryRpc(KeyValueServiceDefinition, 'update');
 
 const path = '/v1/buckets/{bucket}/keys/{key}';
@@ -42,6 +53,10 @@ const path = '/v1/buckets/{bucket}/keys/{key}';
 const blind = choice(
   spellings(BlindWrite, 'BLIND_WRITE_'),
   "What a write without a context does to an existing value. Default: the bucket's setting.",
+);
+
+const returnPrevious = flag(
+  'Returns the state that the write replaces. Requires permission to read the key.',
 );
 
 const conditionalHeaders = { ...writeHeaders, ...conditionHeaders };
@@ -66,6 +81,7 @@ export const putKey: Route = route(
       blind,
       ttl: ttl("Expires the value after this long, such as `30s` or `1h30m`. Default: the bucket's TTL."),
       'keep-ttl': flag('Keeps the expiration time of the value that this write replaces.'),
+      'return-previous': returnPrevious,
       'content-type': z
         .string()
         .optional()
@@ -85,6 +101,11 @@ export const putKey: Route = route(
       content: { '*/*': { schema: binarySchema }, 'application/octet-stream': { schema: binarySchema } },
     },
     responses: {
+      200: described(
+        'The value was stored. The body is the previous state, because of `return-previous`.',
+        ['Kindred-Context', 'Kindred-Versions', 'ETag'],
+        { 'application/json': stateSchema },
+      ),
       204: described('The value was stored.', ['Kindred-Context', 'Kindred-Versions', 'ETag']),
       409: conflict,
       412: conditionFailed,
@@ -99,6 +120,7 @@ export const putKey: Route = route(
       causality: causalityOf(query.blind, headers),
       expiry: expiryOf(query.ttl, query['keep-ttl']),
       options: writeOptionsOf(query, headers),
+      returnPrevious: query['return-previous'],
     };
     const contentType = contentTypeOf(query['content-type'], sentType);
     const metadata = metadataOf(headers['Kindred-Metadata'], exchange.request);
@@ -108,7 +130,7 @@ export const putKey: Route = route(
       condition: condition && (await condition),
       value: { data: await exchange.body(), contentType, metadata },
     });
-    sendWritten(exchange, written, written.revision);
+    await sendWritten(exchange, written, written.revision);
   },
 );
 
@@ -120,10 +142,24 @@ export const deleteKey: Route = route(
     rpc: '/kindred.v1.KeyValueService/Delete',
     summary: 'Delete a key',
     params: keyPath,
-    query: { ...writeQuery, blind },
+    query: {
+      ...writeQuery,
+      blind,
+      'return-previous': returnPrevious,
+      purge: flag("Also erases the key's history."),
+    },
     headers: conditionalHeaders,
     responses: {
-      204: described('The key was deleted, or was already absent.', ['Kindred-Context', 'Kindred-Versions']),
+      200: described(
+        'The key was deleted. The body is the previous state, because of `return-previous`.',
+        ['Kindred-Context', 'Kindred-Versions', 'Kindred-Existed'],
+        { 'application/json': stateSchema },
+      ),
+      204: described('The key was deleted, or was already absent.', [
+        'Kindred-Context',
+        'Kindred-Versions',
+        'Kindred-Existed',
+      ]),
       409: conflict,
       412: conditionFailed,
     },
@@ -135,8 +171,56 @@ export const deleteKey: Route = route(
       causality: causalityOf(query.blind, headers),
       condition: await conditionOf(exchange, key, headers),
       options: writeOptionsOf(query, headers),
+      returnPrevious: query['return-previous'],
+      purge: query.purge,
     });
-    sendWritten(exchange, written, undefined);
+    await sendWritten(exchange, written, undefined);
+  },
+);
+
+export const touchKey: Route = route(
+  {
+    method: 'post',
+    path: '/v1/buckets/{bucket}/touch/{key}',
+    operationId: 'touchKey',
+    rpc: '/kindred.v1.KeyValueService/Touch',
+    summary: 'Change when a key expires',
+    params: keyPath,
+    query: {
+      ...writeQuery,
+      ttl: ttl('Expires the value after this long, such as `30s` or `1h30m`.'),
+      never: flag('Removes the expiration time, instead of `ttl`.'),
+      'return-value': flag('Returns the state of the key. Requires permission to read it.'),
+    },
+    headers: writeHeaders,
+    responses: {
+      200: described(
+        'The key was touched. The body is its state, because of `return-value`.',
+        ['Kindred-Context'],
+        { 'application/json': stateSchema },
+      ),
+      204: described('The key was touched.', ['Kindred-Context']),
+      404: problem(
+        "The key is absent. If `reason` is `BUCKET_UNKNOWN`, the bucket doesn't exist.",
+        'Kindred-Context',
+      ),
+      409: conflict,
+    },
+  },
+  async (exchange, params, query, headers) => {
+    rejectConditions(exchange, 'a touch; send Kindred-Context instead');
+    if (query.ttl !== undefined && query.never === true) throw exclusive('ttl', 'never');
+    if (query.ttl === undefined && query.never !== true)
+      throw invalid('ttl', 'is required; to remove the expiration time, pass never=true');
+    const { applied, context, current } = await touch(exchange, {
+      key: keyOf(params, query),
+      context: headers['Kindred-Context'] ?? noBytes,
+      expiry: query.ttl === undefined ? { $case: 'never', value: true } : { $case: 'ttl', value: query.ttl },
+      options: writeOptionsOf(query, headers),
+      returnValue: query['return-value'],
+    });
+    if (!applied) throw stateError(404, 'the key is absent, so there is nothing to touch', context);
+    await sendState(exchange, keyHeaders(context), current);
   },
 );
 
@@ -165,12 +249,7 @@ export const updateKey: Route = route(
     },
   },
   async (exchange, params, query, headers) => {
-    for (const name of ['If-Match', 'If-None-Match'])
-      if (name.toLowerCase() in exchange.request.headers)
-        throw invalid(
-          name,
-          'is not supported with PATCH, because updates merge instead of replacing each other',
-        );
+    rejectConditions(exchange, 'PATCH, because updates merge instead of replacing each other');
     const { value, context } = await update(exchange, {
       key: keyOf(params, query),
       context: headers['Kindred-Context'] ?? noBytes,
@@ -219,11 +298,22 @@ function expiryOf(
 
 function sendWritten(
   exchange: Exchange,
-  { applied, context, versionsHeld }: Omit<DeleteResponse, 'dot'>,
+  { applied, context, versionsHeld, existed, previous }: Omit<DeleteResponse, 'dot'>,
   revision: number | undefined,
-): void {
+): Promise<void> | undefined {
   if (applied === false) throw falseCondition(exchange, context);
-  exchange.response
-    .writeHead(204, { ...keyHeaders(context, revision), 'Kindred-Versions': versionsHeld })
-    .end();
+  const headers = keyHeaders(context, revision);
+  headers['Kindred-Versions'] = versionsHeld;
+  if (existed !== undefined) headers['Kindred-Existed'] = String(existed);
+  return sendState(exchange, headers, previous);
+}
+
+function sendState(
+  exchange: Exchange,
+  headers: OutgoingHttpHeaders,
+  state: GetResponse | undefined,
+): Promise<void> | undefined {
+  if (state !== undefined) return sendJson(exchange, 200, headers, stateJson(state));
+  exchange.response.writeHead(204, headers).end();
+  return undefined;
 }

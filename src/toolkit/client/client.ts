@@ -71,7 +71,7 @@ interface ClientOptions extends Omit<ConnectionOptions, 'token'> {
 
 /** A call waits at most this long for a later survey, which lasts much longer if no endpoint responds. */
 const surveyWaitMs = 1_000;
-const keyWriteMethods: readonly PropertyKey[] = ['put', 'delete', 'touch', 'update', 'rewind'];
+const keyWriteMethods: readonly PropertyKey[] = ['put', 'delete', 'touch', 'update', 'rewind', 'revert'];
 /** The reasons with which a node gives up on a write at its start deadline. */
 const deadlineReasons: readonly string[] = ['LATE_WRITE', 'REPLICA_FAILURE'];
 

@@ -12,15 +12,14 @@ import {
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { percentText } from '../output/progress-line.ts';
 import { timestampText } from '../output/response-text.ts';
-import { bucketWords, clusterCommand, optionName, optionWords } from '../output/suggested-command.ts';
+import { bucketWords, clusterCommand, optionWords } from '../output/suggested-command.ts';
 import { UsageError } from '../output/terminal.ts';
 import type { CommandRun } from '../run-command.ts';
-import { type ConditionFlags, type RangeFlags, rangeOf, type WriteFlags } from './request-options.ts';
+import { checkRangeSelection, type RangeSelection } from './range-selection.ts';
+import { type ConditionFlags, rangeOf, type WriteFlags } from './request-options.ts';
 
-export interface RangeDeletionFlags extends WriteFlags, ConditionFlags, RangeFlags {
+export interface RangeDeletionFlags extends WriteFlags, ConditionFlags, RangeSelection {
   readonly cancel?: string;
-  readonly wholeGroup?: boolean;
-  readonly wholeBucket?: boolean;
   readonly dryRun?: boolean;
   readonly local?: boolean;
   readonly writtenBefore?: string;
@@ -95,43 +94,8 @@ async function cancelDeletion(run: CommandRun<RangeDeletionFlags>, id: string): 
   }
 }
 
-/** Options that apply only to a single key. If one is used without KEY, the user probably passed an unset shell variable as KEY. */
-const optionsOfOneKey = [
-  'level',
-  'replicas',
-  'context',
-  'durability',
-  'handoff',
-  'requestId',
-  'ifAbsent',
-  'ifPresent',
-  'ifRevision',
-  'ifValue',
-] as const satisfies readonly (keyof RangeDeletionFlags)[];
-
-/** Throws UsageError unless the flags explicitly select a range. */
-function checkIsRange(flags: RangeDeletionFlags): void {
-  const ofOneKey = optionsOfOneKey.find((name) => flags[name] !== undefined);
-  if (ofOneKey !== undefined)
-    throw new UsageError(`${optionName(ofOneKey)} applies to a single key, but KEY is missing`);
-  const bounds = (['prefix', 'start', 'end'] as const).filter((name) => flags[name] !== undefined);
-  const empty = bounds.find((name) => flags[name] === '');
-  if (empty !== undefined) throw new UsageError(`--${empty} is empty: specify a value or omit the option`);
-  const { group, wholeGroup, wholeBucket } = flags;
-  if (wholeGroup === true && group === undefined) throw new UsageError('--whole-group requires --group');
-  if (bounds.length > 0 || wholeGroup === true) return;
-  if (group !== undefined)
-    throw new UsageError(
-      'specify which keys of the group to delete: KEY, --prefix, --start, --end or --whole-group',
-    );
-  if (wholeBucket !== true)
-    throw new UsageError(
-      'specify what to delete: KEY, --prefix, --start, --end, --whole-group or --whole-bucket',
-    );
-}
-
 function requestOf(flags: RangeDeletionFlags): StartDeleteRequest {
-  checkIsRange(flags);
+  checkRangeSelection(flags, 'delete');
   const { writtenBefore } = flags;
   return StartDeleteRequest.create({
     range: rangeOf(flags),

@@ -115,3 +115,9 @@ function truncated(whole: string, bytes: Uint8Array, length: number): string {
 export function quote(text: string): string {
   return escapeControls(JSON.stringify(text));
 }
+
+/** A line break in a writer's text could otherwise pass for the start of another field. */
+export function quoteUnlessPlain(text: string): string {
+  const quoted = quote(text);
+  return quoted === `"${text}"` ? text : quoted;
+}

@@ -118,6 +118,9 @@ const FLAG_OF_FIELD: ReadonlyMap<string, string> = new Map([
   ['options.min_context', '--min-context'],
   ['options.fallback', '--fallback'],
   ['options.on_conflict', '--on-conflict'],
+  ['at', '--at'],
+  ['to', '--to'],
+  ['written_before', '--written-before'],
   ['without_node_ids', '--without'],
 ]);
 
