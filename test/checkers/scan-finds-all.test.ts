@@ -73,6 +73,12 @@ test('a group scan must return exactly the keys of the group, in order', () => {
   expect(rows.violations).toMatchObject([{ key: 'g:c' }]);
 });
 
+test('reports a row that is out of order, and a key in place of its folder', () => {
+  const rows = new RowsOnce({ isSorted: true, delimiter: '/' });
+  for (const key of ['a', 'c/', 'b', 'd/x', 'g:', 'h:k']) rows.add('s1', { bucket: 'default', key }, 1);
+  expect(rows.violations).toMatchObject([{ key: 'b' }, { key: 'd/x' }, { key: 'h:k' }]);
+});
+
 test('reports a duplicate row', () => {
   const rows = new RowsOnce();
   const key = { bucket: 'default', key: 'k' };

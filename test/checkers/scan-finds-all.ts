@@ -1,6 +1,6 @@
 /**
  * Checks the scan guarantees (docs/guarantees.md). A scan returns a key exactly once if the key was written before
- * the scan at an intersecting level and was not deleted. The rows of a group arrive in the requested order. Rows are recorded as
+ * the scan at an intersecting level and was not deleted. With a delimiter, its folder takes its place. Rows arrive in order. Rows are recorded as
  * QUORUM reads, so the other checkers verify their contents.
  *
  * A key may be missing if a delete or a write with a TTL had not definitely finished when the value was written. Under
@@ -9,7 +9,7 @@
  * Not checked: CRDT keys.
  */
 
-import { groupOfText } from '../workload/key-text.ts';
+import { groupOfText, recordKeyOfText } from '../workload/key-text.ts';
 import { attemptText, violationOf } from './attempt-text.ts';
 import { copiesOf, lossesOfReplicas } from './copies-left.ts';
 import { type ExemptionName, withExemptions } from './exemptions.ts';
@@ -30,6 +30,16 @@ export interface FinishedScan {
   readonly request?: Request | undefined;
   /** The scanned group, or `undefined` for the whole bucket. */
   readonly group?: string | undefined;
+  readonly delimiter?: string | undefined;
+}
+
+/** Returns the row that stands for a key: the key itself, or its folder. */
+export function rowOf({ group, delimiter }: Pick<FinishedScan, 'group' | 'delimiter'>, key: string): string {
+  if (delimiter === undefined) return key;
+  const start = key.indexOf(':') + 1;
+  if (group === undefined && start > 0) return key.slice(0, start);
+  const at = key.indexOf(delimiter, start);
+  return at < 0 ? key : key.slice(0, at + delimiter.length);
 }
 
 /** Returns true if the key is within the scan's range. */
@@ -44,7 +54,7 @@ const name = 'scan-finds-all';
 
 export function scanFindsAll(run: RunHistory, scans: readonly FinishedScan[]): readonly Violation[] {
   return run.keys.flatMap((key) => {
-    const missing = scans.filter((scan) => isScanned(scan, key) && !scan.found.has(key.key));
+    const missing = scans.filter((scan) => isScanned(scan, key) && !scan.found.has(rowOf(scan, key.key)));
     return withExemptions(key.conflictPolicy === 'last-write-wins' ? timestampExemptions : [], (allowed) =>
       despiteLosses(key, run, (_, assumed) =>
         missing.flatMap((scan) => {
@@ -91,21 +101,21 @@ function promisedWrite(
   });
 }
 
-/** Detects duplicate rows in a resumed scan, and rows of a group that are out of order. */
+interface RowOrder extends Pick<FinishedScan, 'group' | 'delimiter'> {
+  readonly reverse?: boolean;
+  /** By default, only the rows of a group must be sorted, as in a cluster that hasn't been upgraded. */
+  readonly isSorted?: boolean;
+}
+
+/** Detects duplicate rows in a resumed scan, rows that are out of order, and keys in place of their folder. */
 export class RowsOnce {
   readonly violations: Violation[] = [];
   readonly #found = new Set<string>();
-  readonly #reverse: boolean;
-  readonly #group: string | undefined;
+  readonly #scan: RowOrder;
   #last: string | undefined;
 
-  /** If `group` is set, all rows belong to that group. */
-  constructor({
-    group,
-    reverse = false,
-  }: { readonly group?: string | undefined; readonly reverse?: boolean } = {}) {
-    this.#group = group;
-    this.#reverse = reverse;
+  constructor(scan: RowOrder = {}) {
+    this.#scan = scan;
   }
 
   get found(): ReadonlySet<string> {
@@ -121,7 +131,14 @@ export class RowsOnce {
       const message = `a scan by ${client} returned this row twice`;
       this.violations.push({ checker: name, message, bucket, key, attempts: [], atMs });
     }
-    if (this.#group !== undefined && this.#last !== undefined && key > this.#last === this.#reverse) {
+    if (rowOf(this.#scan, key) !== key) {
+      const message = `a scan by ${client} returned this key instead of its folder`;
+      this.violations.push({ checker: name, message, bucket, key, attempts: [], atMs });
+    }
+    const { group, reverse = false, isSorted = group !== undefined } = this.#scan;
+    const isAbove = (last: string): boolean =>
+      Buffer.compare(recordKeyOfText(bucket, key), recordKeyOfText(bucket, last)) > 0;
+    if (isSorted && this.#last !== undefined && isAbove(this.#last) === reverse) {
       const message = `a scan by ${client} returned this row after ${this.#last}`;
       this.violations.push({ checker: name, message, bucket, key, attempts: [], atMs });
     }

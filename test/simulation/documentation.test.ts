@@ -58,6 +58,7 @@ const simulatorCheckers = [
   'readers-change-nothing',
   'disk-never-fills',
   'cache-matches-disk',
+  'index-matches-records',
   'one-replica-a-machine',
   'one-cluster',
   'format-follows-upgrade',

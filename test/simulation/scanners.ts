@@ -1,7 +1,7 @@
 /** Runs the scanners, which scan throughout the run and once more after convergence. */
 
 import type { RunHistory, SeenVersion, Violation } from '../checkers/history.ts';
-import { isScanned, scanFindsAll } from '../checkers/scan-finds-all.ts';
+import { isScanned, rowOf, scanFindsAll } from '../checkers/scan-finds-all.ts';
 import { Scanner } from '../workload/scanner.ts';
 import type { WatchersDependencies } from './watchers.ts';
 import { eventKind } from './world/world.ts';
@@ -23,7 +23,10 @@ export class Scanners {
       const transports = cluster.connections(name, owner);
       const random = randomFor(`scanner ${name}`);
       const own = keys.filter((key) => key.bucket === bucket);
-      return new Scanner({ env, recorder, random, transports }, { name, bucket, keys: own });
+      return new Scanner(
+        { env, recorder, random, transports },
+        { name, bucket, keys: own, isSorted: cluster.hasOneRelease },
+      );
     });
   }
 
@@ -56,11 +59,17 @@ export class Scanners {
       history.keys
         .filter((key) => isScanned(scan, key) && key.replicas[0]?.merged === undefined)
         .flatMap(({ bucket, key, replicas }): Violation[] => {
-          const versions = replicas[0]?.versions ?? [];
-          const isRow = scan.found.has(key);
-          const isWrong = isRow ? !versions.some(hasValue) : versions.some(isLasting);
+          const row = rowOf(scan, key);
+          const isRow = scan.found.has(row);
+          const mayHaveValue = history.keys.some(
+            ({ replicas: [first], ...other }) =>
+              isScanned(scan, other) &&
+              rowOf(scan, other.key) === row &&
+              (first?.merged !== undefined || first?.versions.some(hasValue)),
+          );
+          const isWrong = isRow ? !mayHaveValue : replicas[0]?.versions.some(isLasting);
           if (!isWrong) return [];
-          const message = `the final scan by ${scan.client} ${isRow ? 'has' : 'lacks'} this row`;
+          const message = `the final scan by ${scan.client} ${isRow ? 'has' : 'lacks'} the row ${row}`;
           return [{ checker: 'scan-finds-all', message, bucket, key, attempts: [], atMs: scan.endedMs }];
         }),
     );

@@ -376,12 +376,17 @@ class Simulation {
   result(crash: string | undefined): SeedResult {
     const history = this.#history ?? this.#makeHistory();
     const coverage = [...(this.#plan.features ?? []), ...this.#reached];
-    const { restarts, faults, work, space, caches } = this.#cluster;
+    const { restarts, faults, work, space, caches, indexes } = this.#cluster;
     return {
       seed: this.#plan.seed,
       hash: this.#scheduler.hash,
-      // A full disk and a wrong cache are listed first and even if the run was cut short, because they explain other failures.
-      violations: [...(space?.violations ?? []), ...caches.violations, ...this.#violations],
+      // A full disk and a wrong cache or index are listed first and even if the run was cut short, because they explain other failures.
+      violations: [
+        ...(space?.violations ?? []),
+        ...caches.violations,
+        ...indexes.violations,
+        ...this.#violations,
+      ],
       ...((this.#plan.features !== undefined || coverage.length > 0) && { coverage }),
       ...(crash !== undefined && { crash }),
       counts: {

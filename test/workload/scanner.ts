@@ -45,6 +45,8 @@ export interface ScannerOptions {
   readonly bucket: string;
   /** The keys to check. */
   readonly keys: readonly KeyName[];
+  /** False if the cluster may not be upgraded, so that only groups are sorted. */
+  readonly isSorted: boolean;
 }
 
 const report = ReadReport.create();
@@ -82,7 +84,10 @@ export class Scanner {
     const { name, bucket } = this.#options;
     const startedMs = env.clock.monotonicMs();
     const group = this.#groupOfScan();
-    const reverse = group !== undefined && random.percent(70);
+    const isSorted = this.#options.isSorted || group !== undefined;
+    const reverse = isSorted && random.percent(50);
+    const delimiter =
+      this.#options.isSorted && random.percent(35) ? random.pick(['1', '2', '-', 'w-1']) : undefined;
     const keys = this.#options.keys.filter((key) => isScanned({ bucket, group }, key));
     const asked = this.#drawRequest();
     const isRead = random.percent(70);
@@ -99,11 +104,12 @@ export class Scanner {
         }),
       ]),
     );
-    const rows = new RowsOnce({ group, reverse });
+    const rows = new RowsOnce({ group, reverse, delimiter, isSorted });
     const consistency = levelMessage(asked.level);
     const request = ScanRequest.create({
       range: { bucket, group: group === undefined ? undefined : Buffer.from(group) },
       reverse,
+      delimiter: delimiter === undefined ? undefined : Buffer.from(delimiter),
       content: isRead ? Content.CONTENT_VERSIONS : Content.CONTENT_KEYS,
       options: ReadOptions.create({ strength: { $case: 'consistency', value: consistency } }),
     });
@@ -133,6 +139,7 @@ export class Scanner {
         endedMs: env.clock.monotonicMs(),
         found: rows.found,
         group,
+        delimiter,
         request: asked,
       });
   }
@@ -159,12 +166,12 @@ export class Scanner {
     return groups.size > 0 && random.percent(40) ? random.pick([...groups]) : undefined;
   }
 
-  #take({ key, result }: ScanRow, rows: RowsOnce, reads: ReadonlyMap<string, ReadAttempt>): void {
+  #take({ key, result, folder }: ScanRow, rows: RowsOnce, reads: ReadonlyMap<string, ReadAttempt>): void {
     const { recorder, env } = this.#deps;
     const { name, bucket } = this.#options;
     const text = key === undefined ? '' : textOfKey(key);
     rows.add(name, { bucket, key: text }, env.clock.monotonicMs());
-    const read = reads.get(text);
+    const read = folder === true ? undefined : reads.get(text);
     if (read === undefined || read.returnedMs !== Number.POSITIVE_INFINITY) return;
     recorder.readResponded(read, GetResponse.create({ ...result, report }));
   }

@@ -102,9 +102,9 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     repeats: 'replicas that rejoin a quorum with amnesia',
     patches: [
       {
-        file: 'src/scan/partition-scan.ts',
-        was: "isReliable(state, isRegional) : state === 'complete';",
-        becomes: 'isReliable(state, isRegional) : true;',
+        file: 'src/scan/replica-choice.ts',
+        was: ": state === 'complete';",
+        becomes: ': true;',
       },
     ],
   },

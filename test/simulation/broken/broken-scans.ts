@@ -89,6 +89,143 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
       },
     ],
   },
+  {
+    name: 'nodes-merged-too-far',
+    bug: 'an ordered scan returns keys past the end of the shortest page',
+    repeats: 'merges that mistake the end of a page for the end of the data',
+    patches: [
+      {
+        file: 'src/scan/core/merged-rows.ts',
+        was: 'order(through, nearest) < 0',
+        becomes: 'order(through, nearest) > 0',
+      },
+    ],
+  },
+  {
+    name: 'resumed-scan-repeats-folder',
+    bug: 'a scan that resumes after a folder continues inside it',
+    repeats: 'S3 clones whose marker ignores the delimiter',
+    patches: [
+      {
+        file: 'src/scan/core/folders.ts',
+        was: 'return isFolder(rule, row) ? rangeAfterFolder(range, row) : rangeAfter(range, row);',
+        becomes: 'return rangeAfter(range, row);',
+      },
+    ],
+  },
+  {
+    name: 'nodes-merged-upwards',
+    bug: 'the rows of a descending scan are merged in ascending order',
+    repeats: 'iterators that compare in one direction only',
+    patches: [
+      {
+        file: 'src/scan/ordered-scan.ts',
+        was: 'const order = orderOf(this.#range);',
+        becomes: 'const order = orderOf({ ...this.#range, reverse: false });',
+      },
+    ],
+  },
+  {
+    name: 'doubtful-keys-left-out',
+    bug: 'an ordered scan returns only the keys on which all replicas agree',
+    repeats: 'Cassandra: range reads without read repair',
+    patches: [
+      {
+        file: 'src/scan/ordered-scan.ts',
+        was: "(verdict === 'dead' || isCollected)",
+        becomes: "(verdict !== 'live' || isCollected)",
+      },
+    ],
+  },
+  {
+    name: 'one-replica-lists-a-key',
+    bug: 'a key or folder is listed because one replica has a value for it',
+    repeats: 'secondary indexes that are read from a single replica',
+    caughtBy: 'test/simulation/scenarios/ordered-scan.test.ts',
+    patches: [
+      {
+        file: 'src/scan/core/merged-rows.ts',
+        was: "state === 'unknown' || rows.length !== replicas",
+        becomes: "state === 'unknown'",
+      },
+    ],
+  },
+  {
+    name: 'first-key-decides-folder',
+    bug: 'a folder is dropped because its first key turns out to be deleted',
+    repeats: 'skip scans that trust the first entry',
+    caughtBy: 'test/simulation/scenarios/ordered-scan.test.ts',
+    patches: [
+      {
+        file: 'src/scan/ordered-scan.ts',
+        was: 'while (!scan.isDone) { const [first] = await scan.next();',
+        becomes: 'for (let once = 0; once < 1; once++) { const [first] = await scan.next();',
+      },
+    ],
+  },
+  {
+    name: 'uncommitted-value-listed',
+    bug: 'a linearizable key is listed because two replicas have different values',
+    repeats: 'dirty reads through an index',
+    caughtBy: 'test/simulation/scenarios/ordered-scan.test.ts',
+    patches: [
+      {
+        file: 'src/scan/core/merged-rows.ts',
+        was: "if (row.proof !== proof) verdict = 'unproven';",
+        becomes: '',
+      },
+    ],
+  },
+  {
+    name: 'index-misses-deletion',
+    bug: 'a deletion leaves the index entry of its value',
+    repeats: 'secondary indexes that are updated only by inserts',
+    patches: [
+      {
+        file: 'src/storage/core/index-entry.ts',
+        was: 'before.kind === after.kind && before.expiresAt',
+        becomes: 'before.expiresAt',
+      },
+    ],
+  },
+  {
+    name: 'index-in-own-batch',
+    bug: 'an index entry is not atomic with its record',
+    repeats: 'indexes that a crash leaves behind their table',
+    patches: [
+      {
+        file: 'src/storage/engines/group-commit.ts',
+        was: 'if (paired !== undefined) this.#append(batch, paired);',
+        becomes: 'if (paired !== undefined) this.#append(this.#openBatch(), paired);',
+      },
+    ],
+  },
+  {
+    name: 'moved-keys-stay-indexed',
+    bug: 'a partition that leaves the node keeps its index entries',
+    repeats: 'orphaned index entries after a range deletion',
+    caughtBy: 'test/simulation/scenarios/ordered-scan.test.ts',
+    patches: [
+      {
+        file: 'src/storage/stores/record-store.ts',
+        was: 'range, unindex);',
+        becomes: 'range);',
+      },
+    ],
+  },
+  {
+    name: 'build-overwrites-newer-entry',
+    bug: 'the build of the index overwrites the entry of a concurrent write',
+    repeats: 'online index builds that race with writes',
+    caughtBy: 'src/storage/stores/key-index.test.ts',
+    patches: [
+      {
+        file: 'src/storage/stores/key-index.ts',
+        was: '!changed.has(uncachedNameOf(recordKey)) &&',
+        becomes: '',
+      },
+    ],
+  },
 ];
 
 const deletesWithoutContext: BrokenVersion = {

@@ -110,9 +110,15 @@ export const brokenStorage: readonly BrokenVersion[] = [
     patches: [
       {
         file: pending,
-        was: 'this.#changes.changed(place, bytesOf(current), bytes, options.sync);\n    const stored = this.#records.write(place.partition, place.recordKey, bytes, options);',
+        was: 'this.#changes.changed(place, bytesOf(current), bytes, options.sync);',
         becomes:
-          'const dead = decodeRecord(bytes).versions.every((version) => version.value === undefined);\n    this.#changes.changed(place, bytesOf(current), dead ? undefined : bytes, options.sync);\n    const stored = dead ? this.#records.remove(place.partition, place.recordKey, options) : this.#records.write(place.partition, place.recordKey, bytes, options);',
+          'const dead = decodeRecord(bytes).versions.every((version) => version.value === undefined);\n    this.#changes.changed(place, bytesOf(current), dead ? undefined : bytes, options.sync);',
+      },
+      {
+        file: pending,
+        was: 'this.#records.write(place.partition, place.recordKey, bytes, options, before);',
+        becomes:
+          'dead ? this.#records.remove(place.partition, place.recordKey, options) : this.#records.write(place.partition, place.recordKey, bytes, options, before);',
       },
     ],
   },

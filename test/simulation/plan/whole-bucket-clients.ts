@@ -59,6 +59,7 @@ export function withScanners(random: SeededRandom, plan: SeedPlan): SeedPlan {
       ...plan.rarePaths,
       'scan-page-of-one': random.pick([0, 30, 90]),
       'scan-without-hash': random.pick([0, 30, 90]),
+      'scan-without-index': random.pick([0, 0, 30]),
     },
     scanners: random.between(3, 5),
   };

@@ -80,7 +80,8 @@ test("a range deletion keeps to the quota, and leaves room for its caller's gets
 test('a few empty partitions do not make a scan run up a debt for all the others', async () => {
   const cluster = await SimulatedCluster.start({ settings: { cluster: { id: clusterId, partitions: 256 } } });
   const node = cluster.node('n1');
-  const scan = () => collect(node.keyValue.scan({ range: {}, content: ScanRequest_Content.CONTENT_KEYS }));
+  const scan = () =>
+    collect(node.keyValue.scan({ range: {}, content: ScanRequest_Content.CONTENT_VERSIONS }));
   for (const name of names(20)) await node.keyValue.put({ key: { key: Buffer.from(name) }, value: {} });
   const [, ...later] = (await scan()).flatMap(({ rows }) => rows);
   for (const { key } of later) await node.keyValue.put({ key, value: { data: Buffer.alloc(50_000) } });

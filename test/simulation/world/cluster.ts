@@ -41,6 +41,7 @@ import { FaultInjector } from './fault-injector.ts';
 import { HealthObserver } from './health-observer.ts';
 import { HintObserver } from './hint-observer.ts';
 import { Idleness } from './idleness.ts';
+import { IndexObserver } from './index-observer.ts';
 import { JournalObserver } from './journal-observer.ts';
 import { MachineCopier } from './machine-copier.ts';
 import { MapObserver } from './map-observer.ts';
@@ -95,6 +96,8 @@ interface Inspection {
 
 const allReplicas: Inspection = { select: (replicas) => replicas, view: 'entryNow' };
 
+const alwaysThisRelease: ProgramOf = () => thisRelease;
+
 export class Cluster {
   readonly faults: FaultInjector;
   readonly observer: DiskObserver;
@@ -102,6 +105,9 @@ export class Cluster {
   /** Absent if the plan corrupts no records. */
   readonly corruptions: CorruptionObserver | undefined;
   readonly caches: CacheObserver;
+  readonly indexes: IndexObserver;
+  /** False if some nodes may run another release. */
+  readonly hasOneRelease: boolean;
   readonly journal: JournalObserver = new JournalObserver();
   readonly collections: CollectionObserver;
   /** Absent if hints may expire during the run. */
@@ -135,7 +141,7 @@ export class Cluster {
     world: World,
     plan: SeedPlan,
     onBug: (node: string, problem: string) => void,
-    programOf: ProgramOf = () => thisRelease,
+    programOf: ProgramOf = alwaysThisRelease,
   ) {
     this.#world = world;
     this.#graceMs = plan.repair?.graceMs;
@@ -219,6 +225,9 @@ export class Cluster {
       );
     }
     this.disks = [...disks.values()];
+    this.hasOneRelease = programOf === alwaysThisRelease;
+    this.indexes = new IndexObserver(world.scheduler);
+    for (const [node, disk] of disks) this.indexes.watch(node, disk);
     this.caches = new CacheObserver(world.scheduler);
     for (const process of this.#processes.values()) this.caches.watch(process);
     for (const process of this.#processes.values()) this.journal.watch(process);

@@ -258,6 +258,7 @@ export class FaultInjector {
         const { disk } = this.#process(fault.node);
         const keys = disk.flipBits(fault.records, keyPrefix.record, this.#mayCorruptOn(fault.node));
         if (keys.length > 0) this.#lost(fault.node, 'records', new Set(keys));
+        disk.flipBits(1, keyPrefix.index);
         break;
       }
       case 'wipe': {

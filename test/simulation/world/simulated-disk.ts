@@ -51,6 +51,7 @@ export const keyPrefix = {
   tombstone: 0x05,
   expiry: 0x0a,
   journal: 0x0b,
+  index: 0x0c,
 } as const;
 
 const recordHeaderLength = 3;
@@ -79,6 +80,7 @@ export class SimulatedDisk {
   readonly #random: SeededRandom;
   readonly #state = new DiskState();
   readonly #storedListeners: StoredListener[] = [];
+  readonly #batchListeners: ((operations: readonly EngineOperation[]) => void)[] = [];
   readonly #removedListeners: ((key: Uint8Array, value: Uint8Array) => void)[] = [];
   readonly #hintListeners: ((key: Uint8Array, value: Uint8Array) => void)[] = [];
   readonly #copiedListeners: ((copy: DiskCopy) => void)[] = [];
@@ -259,6 +261,11 @@ export class SimulatedDisk {
   /** Calls `listener` for every put, as soon as it would survive a process restart. */
   onStored(listener: StoredListener): void {
     this.#storedListeners.push(listener);
+  }
+
+  /** Like `onStored`, but for whole batches. */
+  onBatch(listener: (operations: readonly EngineOperation[]) => void): void {
+    this.#batchListeners.push(listener);
   }
 
   /** Like `onStored`, but for deleted records. */
@@ -522,6 +529,7 @@ export class SimulatedDisk {
       for (const listener of this.#storedListeners)
         listener(operation.key, operation.value, before[at], isSynced);
     }
+    for (const listener of this.#batchListeners) listener(operations);
   }
 
   /** Returns the record that an operation replaces, if any. */

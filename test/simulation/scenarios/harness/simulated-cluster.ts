@@ -11,6 +11,7 @@ import type { DeleteResponse, PutResponse } from '../../../../src/gen/kindred/v1
 import { NodeState } from '../../../../src/gen/kindred/v1/topology.ts';
 import { CacheObserver } from '../../world/cache-observer.ts';
 import { DiskObserver } from '../../world/disk-observer.ts';
+import { IndexObserver } from '../../world/index-observer.ts';
 import { clusterId, defaultPorts } from '../../world/node-config.ts';
 import { type NodeProgram, thisRelease } from '../../world/node-program.ts';
 import { SimulatedNetwork } from '../../world/simulated-network.ts';
@@ -52,11 +53,12 @@ export class SimulatedCluster {
   readonly #bugs: string[] = [];
   readonly #observer = new DiskObserver(this.#world.scheduler, (id, problem) => this.#onBug(id, problem));
   readonly #caches = new CacheObserver(this.#world.scheduler);
+  readonly #indexes = new IndexObserver(this.#world.scheduler);
   readonly #network: SimulatedNetwork;
   readonly #file: Settings;
   readonly #cutLinks = new Set<string>();
 
-  /** Creates the machines without starting them. The current test fails if a node reports an internal error or caches a wrong record. */
+  /** Creates the machines without starting them. The current test fails if a node reports an internal error or has a wrong cache or index. */
   constructor(options: ClusterOptions = {}) {
     const { nodes = 3, regions, roundTripMs = 0, replication, buckets, settings } = options;
     const ids = Object.entries(regions ?? { n: nodes }).flatMap(([prefix, count]) =>
@@ -78,7 +80,7 @@ export class SimulatedCluster {
     onTestFinished(() => {
       this.#time.end();
       expect(this.#bugs).toEqual([]);
-      expect(this.#caches.violations).toEqual([]);
+      expect([...this.#caches.violations, ...this.#indexes.violations]).toEqual([]);
     });
   }
 
@@ -254,6 +256,7 @@ export class SimulatedCluster {
     );
     this.#observer.watch(id, node.disk);
     this.#caches.watch(node.process);
+    this.#indexes.watch(id, node.disk);
     this.nodes.push(node);
     return node;
   }
