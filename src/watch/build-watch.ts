@@ -22,12 +22,11 @@ import { ChangeFilter } from './change-filter.ts';
 import { watchTokenForm } from './core/resume-point.ts';
 import { askReplica, type FollowCalls, followCalls } from './follow-calls.ts';
 import { FollowedShares, watchedLayout } from './followed-share.ts';
-import { KeyDirectories } from './key-directories.ts';
 import { SettledChanges } from './settled-changes.ts';
 import { WatchHub } from './watch-hub.ts';
 import type { WatchDependencies } from './watcher.ts';
 
-export interface ChangeFeedParts extends Pick<ChangeFilter, 'stagedNames'> {
+export interface ChangeFeedParts {
   readonly changeFeed: ChangeFeed;
 }
 
@@ -81,7 +80,7 @@ export function buildChangeFeed(
     config.watch,
   );
   layout.onChange(() => feed.layoutChanged());
-  return { changeFeed: feed, stagedNames: filter.stagedNames };
+  return { changeFeed: feed };
 }
 
 export function buildWatches(
@@ -94,7 +93,7 @@ export function buildWatches(
     ChangeFeedParts &
     ScanParts,
 ): WatchParts {
-  const { self, config, env, layout, store, peers, antiEntropy, changeFeed: feed, stagedNames } = node;
+  const { self, config, env, layout, store, peers, antiEntropy, changeFeed: feed } = node;
   const isUp = (peer: NodeId): boolean => peers.isUp(peer);
   const shared = { env, self, layout: watchedLayout(layout), feed, isUp, storeState: node.storeState };
   const settled = new SettledChanges({
@@ -115,14 +114,6 @@ export function buildWatches(
   });
   const shares = new FollowedShares(self, shared.layout);
   const shown = showRecords(layout, node.records);
-  const records = occupiedBlocks(store.records, node.trees);
-  const directories = new KeyDirectories({
-    env,
-    records,
-    stagedNames,
-    partitionOf: shared.layout.partitionOf,
-    written: () => store.written(),
-  });
   const follow = {
     ...shared,
     peers,
@@ -133,8 +124,8 @@ export function buildWatches(
       const bucket = layout.bucketOf(recordKey);
       if (bucket !== undefined) node.coordinator.repairLater(bucket, recordKey);
     },
-    records,
-    directories,
+    records: occupiedBlocks(store.records, node.trees),
+    index: store.keyIndex,
     unfinished: node.unfinished,
   };
   const watch: WatchDependencies = {

@@ -44,9 +44,6 @@ export class ChangeFilter {
     } else if (!this.#locked.isEmpty) this.#locked.delete(nameOf(place.recordKey));
   };
 
-  /** Returns the keys whose staged writes haven't entered the log. See `nameOf`. */
-  readonly stagedNames = (): Iterable<string> => this.#locked.names;
-
   /** Call this when the change log stops. */
   clear(): void {
     this.#locked.clear();

@@ -3,16 +3,14 @@
 import type { NodeContext } from '../context/node-context.ts';
 import { MalformedError } from '../core/binary.ts';
 import type { ConsistencyLevel, Strength } from '../core/consistency-level.ts';
-import type { NodeId, PartitionId } from '../core/identity.ts';
-import { isWithinKeyGroup, type RecordRange, rangeAfter } from '../core/layout/key-range.ts';
-import { isStatusKey } from '../core/linearizable/status-key.ts';
+import type { NodeId } from '../core/identity.ts';
+import type { RecordRange } from '../core/layout/key-range.ts';
 import type { PartitionStates } from '../core/partition-state.ts';
 import {
   type FollowChanges,
   FollowChanges_Quorum,
   FollowChanges_Step,
   type FollowedChanges,
-  type RangeEntry,
   ReplicaError_Kind,
 } from '../gen/kindred/peer/v1/peer.ts';
 import type { Peers } from '../membership/peers.ts';
@@ -20,30 +18,19 @@ import { request } from '../peer-link/peer-request.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 import type { UnfinishedEntries } from '../replica/unfinished-entries.ts';
 import { EngineError } from '../storage/engine.ts';
-import type { RecordStore } from '../storage/stores/record-store.ts';
-import {
-  type ChangeFeed,
-  type ChangesQuery,
-  entryBytes,
-  pieceBytes,
-  type ShowRecord,
-} from './change-feed.ts';
-import { isTombstone } from './core/visible-change.ts';
+import type { ChangeFeed, ChangesQuery, ShowRecord } from './change-feed.ts';
 import { rangeOf, type WatchedKeys } from './core/watched-keys.ts';
 import type { FollowedShares } from './followed-share.ts';
-import type { KeyDirectories } from './key-directories.ts';
+import { type ListedPageDependencies, listedPage } from './listed-page.ts';
 import type { SettledChanges } from './settled-changes.ts';
 import type { ReplicaResponse } from './watcher.ts';
 
-export interface FollowCallsDependencies extends Pick<NodeContext, 'self' | 'env'> {
+export interface FollowCallsDependencies extends Pick<NodeContext, 'self' | 'env'>, ListedPageDependencies {
   readonly feed: ChangeFeed;
   readonly shares: FollowedShares;
   readonly settled: SettledChanges;
   readonly unfinished: Pick<UnfinishedEntries, 'beforePage'>;
   readonly peers: Peers;
-  readonly records: Pick<RecordStore, 'blocksWithin'>;
-  readonly directories: KeyDirectories;
-  readonly shown: ShowRecord;
   /** Restores a corrupt record from the other replicas, in the background. */
   readonly repairLater: (recordKey: Uint8Array) => void;
   readonly storeState: Pick<PartitionStates, 'ofKey'>;
@@ -140,8 +127,10 @@ async function serveFollower(deps: FollowCallsDependencies, call: FollowChanges)
         deps.repairLater(new Uint8Array(recordKey));
         return record;
       };
-      const lister = { ...deps, shown };
-      const page = (await listFromDirectory(lister, query, call)) ?? (await listRecords(lister, query, call));
+      const page = await listedPage({ ...deps, shown }, query, {
+        partition: call.partition,
+        after: call.after.slice(),
+      });
       const kept = feed.logOf(query);
       return kept === undefined ? lost : { ...response, ...page, log, end: kept.end, corrupt };
     }
@@ -171,104 +160,4 @@ function keysOf({ from, to }: FollowChanges): WatchedKeys {
   if (to.length === 0) return { kind: 'key', recordKey: from.slice() };
   const range: RecordRange = { from: from.slice(), to: to.slice() };
   return { kind: 'range', range };
-}
-
-interface ListPosition {
-  /** The listing resumes at this partition, or at the next watched partition if this one isn't watched. */
-  readonly partition: number;
-  /** The last record key sent from this partition, or empty. */
-  readonly after: Uint8Array;
-}
-
-interface RecordPage extends ListPosition {
-  readonly entries: RangeEntry[];
-  readonly done: boolean;
-  /** The size of the tombstones that were read but not listed. */
-  readonly skippedBytes?: number;
-}
-
-/**
- * The maximum number of partitions per page. Even if all partitions are empty, this limit ensures that the follower sends requests
- * often enough to keep the change log from being discarded.
- */
-const partitionsPerPage = 4_096;
-/** A page opens its partitions in groups that grow from this size, because a large range fills the page from the first few. */
-const partitionsFirst = 16;
-const entriesExpected = 64;
-const skippedWeight = 4;
-
-/** Lists a whole range without searching the partitions. Resolves with `undefined` if that isn't possible. Rejects with EngineError. */
-async function listFromDirectory(
-  { feed, directories, shown }: FollowCallsDependencies,
-  query: ChangesQuery,
-  { partition, after }: FollowChanges,
-): Promise<RecordPage | undefined> {
-  const { keys, share } = query;
-  const log = feed.logOf(query);
-  const isFirstPage = partition === 0 && after.length === 0;
-  if (log === undefined || !isFirstPage) return undefined;
-  if (keys.kind === 'key' || isWithinKeyGroup(keys.range)) return undefined;
-  const recordKeys = await directories.keysIn(keys.range, share, log, pieceBytes / entryBytes);
-  if (recordKeys === undefined) return undefined;
-  const entries: RangeEntry[] = [];
-  let bytes = 0;
-  for (const key of recordKeys) {
-    const record = shown(key);
-    if (typeof record === 'string') continue;
-    entries.push({ key, record });
-    bytes += key.length + record.length;
-    if (bytes > pieceBytes) return undefined;
-  }
-  return { entries, done: true, partition: 0, after: nothing };
-}
-
-/** Lists a page of the watched records on this node, when a watch begins and after a gap. Rejects with EngineError. */
-async function listRecords(
-  { records, shown }: FollowCallsDependencies,
-  { keys, share }: ChangesQuery,
-  { partition: from, after }: FollowChanges,
-): Promise<RecordPage> {
-  if (keys.kind === 'key') {
-    const { recordKey } = keys;
-    const record = shown(recordKey);
-    const entries = typeof record === 'string' ? [] : [{ key: recordKey, record }];
-    return { entries, done: true, partition: 0, after: nothing };
-  }
-  const entries: RangeEntry[] = [];
-  let bytes = 0;
-  let skippedBytes = 0;
-  const partitions = share.partitions.filter((partition) => partition >= from);
-  let next = 0;
-  while (next < partitions.length && next < partitionsPerPage) {
-    const isBegun = partitions[next] === from && after.length > 0;
-    const count = isBegun ? 1 : Math.min(partitionsPerPage - next, Math.max(partitionsFirst, 7 * next));
-    const group = partitions.slice(next, next + count);
-    next += group.length;
-    const range = isBegun ? rangeAfter(keys.range, after) : keys.range;
-    for await (const blocks of records.blocksWithin(group, range, entriesExpected))
-      for (const block of blocks)
-        for (const [recordKey, read] of block.entries) {
-          const isDeleted = read.kind === 'found' && isTombstone(read.record);
-          if (isDeleted) skippedBytes += recordKey.length + read.record.length;
-          // Read the record again, because it may have changed since the iteration started.
-          const record = isDeleted || isStatusKey(recordKey) ? 'skipped' : shown(recordKey);
-          // A skipped key counts a little, which bounds the time that a page takes.
-          if (typeof record === 'string') bytes += skippedWeight;
-          else {
-            // The copy keeps the entry from holding on to a whole page of the engine.
-            entries.push({ key: new Uint8Array(recordKey), record });
-            bytes += entryBytes + recordKey.length + record.length;
-          }
-          if (bytes < pieceBytes) continue;
-          const partition = group[block.at] as PartitionId;
-          return { entries, skippedBytes, done: false, partition, after: new Uint8Array(recordKey) };
-        }
-  }
-  return {
-    entries,
-    skippedBytes,
-    done: next === partitions.length,
-    partition: partitions[next] ?? 0,
-    after: nothing,
-  };
 }

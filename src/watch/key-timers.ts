@@ -32,10 +32,6 @@ export class KeyTimers {
     return this.#entries.size === 0;
   }
 
-  get names(): Iterable<string> {
-    return this.#entries.keys();
-  }
-
   set(name: string, delayMs: number, task: KeyTask): void {
     const entry = { name, task };
     this.delete(entry.name);

@@ -134,10 +134,13 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     ],
   },
   {
-    name: 'listing-from-a-stale-directory',
-    bug: 'a listing omits the keys that were written after the directory of its bucket was read',
-    repeats: 'list requests that are served from an outdated cache',
-    patches: [{ file: 'src/watch/key-directories.ts', was: 'found.add(nameOf(recordKey));', becomes: ';' }],
+    name: 'listing-skips-uncertain-keys',
+    caughtBy: 'test/simulation/scenarios/watch.test.ts',
+    bug: 'a listing omits the keys whose index entries leave their state open, such as those with siblings',
+    repeats: 'list requests that trust a summary instead of the data',
+    patches: [
+      { file: 'src/watch/listed-page.ts', was: "entry.kind === 'dead'", becomes: "entry.kind !== 'value'" },
+    ],
   },
   {
     name: 'watch-begins-unsettled',

@@ -4,6 +4,7 @@ import { crc32 } from 'node:zlib';
 import { beforeEach, expect, test } from 'vitest';
 import { allKeys, recordRangeOf } from '../../../src/core/layout/key-range.ts';
 import { digest64 } from '../../../src/env/xxhash.ts';
+import { BlindWrite } from '../../../src/gen/kindred/v1/types.ts';
 import { StreamTokens } from '../../../src/scan/core/stream-tokens.ts';
 import { lostPoint, watchTokenForm } from '../../../src/watch/core/resume-point.ts';
 import { clusterId } from '../world/node-config.ts';
@@ -182,4 +183,14 @@ test('a watch that expects expiry events resumes without a gap unless the client
 
   const third = await watch('n3', { ...request, resumeToken: second.token });
   expect([third.hasGap, third.values]).toEqual([true, {}]);
+});
+
+test('a listing has every key once, over several pages and including keys with siblings', async () => {
+  const keys = names(30).map((name) => `${name}/`.padEnd(8, 'x'));
+  for (const key of keys) await cluster.put('n1', `shop:${key}`, 'v'.repeat(5_000), at('all'));
+  const causality = { $case: 'blind', value: BlindWrite.BLIND_WRITE_ADD_SIBLING } as const;
+  await cluster.put('n2', `shop:${keys[0]}`, 'sibling', { causality, ...at('all') });
+  const { messages } = await watch('n1', { ...shop, includeCurrent: true });
+  const listed = messages.flatMap(({ changes }) => changes.map(({ key }) => textOf(key?.key)));
+  expect(listed.sort()).toEqual(keys.sort());
 });
