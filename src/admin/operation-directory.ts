@@ -7,6 +7,7 @@ import { status } from '@grpc/grpc-js';
 import type { NodeContext } from '../context/node-context.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Action, Target, Verb } from '../core/permission.ts';
+import { within } from '../env/async.ts';
 import { AskOperations, type OperationReport, OperationReports } from '../gen/kindred/peer/v1/peer.ts';
 import { LongRunning, LongRunning_State, StartRepairRequest } from '../gen/kindred/v1/operation.ts';
 import { ErrorDetail, ErrorReason, type ItemStatus } from '../gen/kindred/v1/types.ts';
@@ -101,6 +102,12 @@ export class OperationDirectory {
         startedBy: first.startedBy,
       }
     );
+  }
+
+  /** Waits up to `waitMs` for the end of an operation, but only if it runs on this node. */
+  async waitForEnd(id: string, waitMs: number): Promise<void> {
+    const { env, operations } = this.#deps;
+    await within(env.timers, waitMs, operations.ended(this.#parse(id).name));
   }
 
   /** Returns the node or the machine that should know the operation. */

@@ -63,6 +63,8 @@ const deletionsMax = 32;
 /** An identity may run this many of them, each in a different bucket. */
 const ownDeletionsMax = 4;
 
+/** A poll waits this long for the end of a range deletion, so that its caller needn't poll again to learn of a quick one. */
+const endWaitMs = 300;
 /** The interval at which a watch polls for progress. */
 const watchMs = 200;
 /** The time that a watch waits for each response of the operation's node. */
@@ -136,7 +138,13 @@ export function operationService(dependencies: OperationServiceDependencies): Se
         return { operation: startBarrier(dependencies, request, directory.newName('barrier'), call) };
       },
       async getOperation({ id }, call) {
-        return { operation: followed(directory, id, await directory.find(id, 'get', call.deadlineMs), call) };
+        const current = async (): Promise<LongRunning> =>
+          followed(directory, id, await directory.find(id, 'get', call.deadlineMs), call);
+        const operation = await current();
+        const waitMs = Math.min(endWaitMs, (call.deadlineMs - env.clock.monotonicMs()) / 2);
+        if (operation.kind !== 'delete' || !isRunning(operation)) return { operation };
+        await directory.waitForEnd(id, waitMs);
+        return { operation: await current() };
       },
       async listOperations({ runningOnly, ownOnly }, call) {
         requirePermission(ownOnly === true ? starterPermission : onCluster('inspect'), call);

@@ -4,10 +4,13 @@ import { BackgroundWork } from './background-work.ts';
 
 const options = { requestsInFlightMax: 100, bytesPerSecond: 1_000_000, keysPerSecond: 1_000, shareMin: 0.05 };
 
-function start(): { env: FakeEnv; work: BackgroundWork; requests: { inFlight: number } } {
+function start(): { env: FakeEnv; work: BackgroundWork; requests: { inFlight: number; ended: number } } {
   const env = new FakeEnv();
-  const requests = { inFlight: 0 };
-  const work = new BackgroundWork({ env, requestsInFlight: () => requests.inFlight }, options);
+  const requests = { inFlight: 0, ended: 0 };
+  const work = new BackgroundWork(
+    { env, requestsInFlight: () => requests.inFlight, clientOperations: () => requests.ended },
+    options,
+  );
   work.start();
   return { env, work, requests };
 }
@@ -105,4 +108,19 @@ test('a stop releases all waiters and cancels all timers', async () => {
   await throttle.take(1, 0);
   expect(went).toBe(2);
   expect(env.timersPending).toBe(0);
+});
+
+test('work that a client waits for is throttled only while other clients use the node', async () => {
+  const { env, work, requests } = start();
+  const throttle = work.throttleWhileUsed('comparison');
+  const charged = async (): Promise<number | undefined> => {
+    await throttle.take(1, 0);
+    return work.view().find(({ kind }) => kind === 'comparison')?.keysTaken;
+  };
+  expect(await charged()).toBe(0);
+  requests.ended++;
+  await pass(env, 100);
+  expect(await charged()).toBe(1);
+  await pass(env, 1_000);
+  expect(await charged()).toBe(1);
 });

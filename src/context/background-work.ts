@@ -5,7 +5,12 @@
 
 import type { Config } from '../config/config.ts';
 import { ArrivalTime } from '../core/arrival-time.ts';
-import { type BackgroundClass, backgroundClasses, type Throttle } from '../core/rate-limit/throttle.ts';
+import {
+  type BackgroundClass,
+  backgroundClasses,
+  type Throttle,
+  unthrottled,
+} from '../core/rate-limit/throttle.ts';
 import { TokenBucket } from '../core/rate-limit/token-bucket.ts';
 import type { BackgroundService } from '../env/background-service.ts';
 import type { Env, Timer } from '../env/env.ts';
@@ -14,6 +19,8 @@ import { BackgroundGovernor } from './core/background-governor.ts';
 export interface BackgroundWorkDependencies {
   readonly env: Env;
   readonly requestsInFlight: () => number;
+  /** Returns the number of key operations that clients have completed on this node. */
+  readonly clientOperations: () => number;
 }
 
 export type BackgroundWorkOptions = Config['background'] & Pick<Config['limits'], 'requestsInFlightMax'>;
@@ -32,6 +39,8 @@ export interface BackgroundClassView {
 
 /** The load sampling interval. It's short enough to react to a burst, and its cost is negligible. */
 const measureMs = 100;
+/** A node counts as unused this long after a client's last operation. */
+const unusedAfterMs = 1_000;
 /** The rate multiplier for scans and tree rebuilds. These do only sequential reads, which cost far less per key than repairs. */
 const readingFactor = 20;
 
@@ -45,6 +54,8 @@ export class BackgroundWork implements BackgroundService {
   #arrival: ArrivalTime;
   #measuredMs: number;
   #eventLoopDelayMs = 0;
+  #clientOperations = 0;
+  #usedMs = Number.NEGATIVE_INFINITY;
 
   constructor(dependencies: BackgroundWorkDependencies, options: BackgroundWorkOptions) {
     this.#deps = dependencies;
@@ -88,6 +99,15 @@ export class BackgroundWork implements BackgroundService {
     return this.#throttles[kind];
   }
 
+  /**
+   * Returns a throttle for work that a client is waiting for. It applies only while other clients use this node. Otherwise, the work
+   * would yield to the load that it causes itself.
+   */
+  throttleWhileUsed(kind: BackgroundClass): Throttle {
+    const isUsed = (): boolean => this.#measuredMs - this.#usedMs < unusedAfterMs;
+    return { take: (keys, bytes) => (isUsed() ? this.#throttles[kind] : unthrottled).take(keys, bytes) };
+  }
+
   /** The node's load, from 0 (idle) to 1. */
   get load(): number {
     return this.#governor.load;
@@ -110,11 +130,13 @@ export class BackgroundWork implements BackgroundService {
   }
 
   #measure(): void {
-    const { env, requestsInFlight } = this.#deps;
+    const { env, requestsInFlight, clientOperations } = this.#deps;
     const nowMs = env.clock.monotonicMs();
     this.#eventLoopDelayMs = Math.max(0, nowMs - this.#measuredMs - measureMs);
     this.#measuredMs = nowMs;
     this.#arrival.alive(nowMs);
+    if (clientOperations() > this.#clientOperations) this.#usedMs = nowMs;
+    this.#clientOperations = clientOperations();
     const shares = this.#governor.observe(
       {
         requestsInFlight: requestsInFlight(),

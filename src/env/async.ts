@@ -82,3 +82,45 @@ export async function forEachConcurrently<Item>(
   await Promise.all(Array.from({ length: concurrency }, () => work().catch((error) => errors.push(error))));
   if (errors.length > 0) throw errors[0];
 }
+
+/**
+ * Like `forEachConcurrently`, for items that arrive in batches of any size. It requests the next batch as soon as the calls for the last
+ * one have started, so the number of calls in flight never drops at the end of a batch.
+ */
+export async function forEachOfBatches<Item>(
+  batches: AsyncIterable<readonly Item[]>,
+  concurrency: number,
+  task: (item: Item) => Promise<unknown>,
+  signal?: AbortSignal,
+): Promise<void> {
+  const errors: unknown[] = [];
+  let running = 0;
+  let onEnded = (): void => {};
+  const ended = (): void => {
+    running--;
+    onEnded();
+  };
+  const failed = (error: unknown): void => {
+    errors.push(error);
+    ended();
+  };
+  const nextEnd = (): Promise<void> =>
+    new Promise((resolve) => {
+      onEnded = resolve;
+    });
+  const isStopped = (): boolean => errors.length > 0 || signal?.aborted === true;
+  try {
+    for await (const batch of batches) {
+      for (const item of batch) {
+        while (running >= concurrency) await nextEnd();
+        if (isStopped()) break;
+        running++;
+        task(item).then(ended, failed);
+      }
+      if (isStopped()) break;
+    }
+  } finally {
+    while (running > 0) await nextEnd();
+  }
+  if (errors.length > 0) throw errors[0];
+}

@@ -97,7 +97,7 @@ export function clientServices(
         node: keyValue.node,
         operations: keyValue.operations,
         scans: parts.scans,
-        throttle: background.throttle('comparison'),
+        throttle: background.throttleWhileUsed('comparison'),
       },
     }),
     exportService(

@@ -66,7 +66,11 @@ export async function createFoundation(config: Config, overrides: NodeOverrides)
     admission,
     diskGuard: new DiskGuard({ log, measure }, { node: config.node, reserveBytes, diskStores }),
     background: new BackgroundWork(
-      { env, requestsInFlight: () => admission.requests },
+      {
+        env,
+        requestsInFlight: () => admission.requests,
+        clientOperations: () => metrics.clientOperations.reads + metrics.clientOperations.writes,
+      },
       { ...config.background, requestsInFlightMax: config.limits.requestsInFlightMax },
     ),
     reportIncident(error) {

@@ -146,6 +146,11 @@ export class Operations implements Pick<BackgroundService, 'stop'> {
     return this.#operations.get(id)?.view;
   }
 
+  /** Resolves when the operation has ended, or at once if it is unknown. */
+  async ended(id: string): Promise<void> {
+    await this.#operations.get(id)?.ended;
+  }
+
   /** Returns the operations, newest first. */
   list(): readonly OperationView[] {
     return [...this.#operations.values()].map(({ view }) => view).reverse();

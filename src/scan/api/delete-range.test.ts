@@ -22,6 +22,7 @@ afterAll(close);
 class Deletion {
   readonly controller = new AbortController();
   scans = 0;
+  splitsBatches = false;
   progress: number[] = [];
   counters: Readonly<Record<string, number>> = {};
 
@@ -33,7 +34,9 @@ class Deletion {
     const scans = memoryScans(port.coordination);
     const scanBucket: ScanBucket = (bucket, strength, options) => {
       this.scans++;
-      return scan === undefined ? scans.scanBucket(bucket, strength, options) : scan(strength);
+      if (scan !== undefined) return scan(strength);
+      const batches = scans.scanBucket(bucket, strength, options);
+      return this.splitsBatches ? split(batches) : batches;
     };
     // Skip all delays.
     const after = (_ms: number, task: () => void) => node.env.timers.after(0, task);
@@ -57,6 +60,15 @@ class Deletion {
       },
     );
     return this;
+  }
+}
+
+async function* split<Batch extends { readonly found: readonly unknown[] }>(
+  batches: AsyncIterable<Batch>,
+): AsyncGenerator<Batch, void, undefined> {
+  for await (const batch of batches) {
+    for (const key of batch.found) yield { ...batch, ...nothing, found: [key] };
+    yield { ...batch, found: [] };
   }
 }
 
@@ -152,4 +164,20 @@ test('reports a key as left if its deletion fails', async () => {
   const { counters } = await new Deletion().run({ bucket: 'strong' });
   port.coordination.before = () => {};
   expect(counters).toEqual({ keys_seen: 1, keys_deleted: 0, keys_skipped: 0, keys_left: 1 });
+});
+
+test('deletes keys concurrently, even if each batch of the scan has only one', async () => {
+  const names = Array.from({ length: 40 }, (_, at) => Buffer.from(`sparse/${at}`));
+  for (const key of names) await clients.keyValue.put({ key: { key }, value: { data: key } });
+  const all = Promise.withResolvers<void>();
+  let started = 0;
+  port.coordination.before = async (_, kind) => {
+    if (kind === 'write' && ++started === names.length) all.resolve();
+    if (kind === 'write') await all.promise;
+  };
+  const deletion = new Deletion();
+  deletion.splitsBatches = true;
+  const { counters } = await deletion.run({ prefix: Buffer.from('sparse/') });
+  port.coordination.before = () => {};
+  expect(counters).toMatchObject({ keys_deleted: names.length });
 });

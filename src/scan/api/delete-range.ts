@@ -14,7 +14,7 @@ import {
 import { grouped, invalid } from '../../core/failure.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
-import { sleep } from '../../env/async.ts';
+import { forEachOfBatches, Semaphore, sleep } from '../../env/async.ts';
 import { DeleteRequest, type GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import type { StartDeleteRequest } from '../../gen/kindred/v1/operation.ts';
 import { ReadOptions } from '../../gen/kindred/v1/types.ts';
@@ -54,10 +54,10 @@ export interface DeleteRange extends NamedRange {
   readonly level?: ConsistencyLevel | undefined;
 }
 
-/** The maximum number of concurrent deletes. */
-const deletesMax = 32;
+/** The number of concurrent deletes. Those that start together share their frames and fsyncs. */
+const deletesMax = 256;
 /** The maximum number of concurrent deletes if each one needs a round trip to another region. */
-const distantDeletesMax = 256;
+const distantDeletesMax = 1_024;
 const deleteMs = 10_000;
 /** The delay before an interrupted scan resumes. */
 const retryMs = 1_000;
@@ -125,6 +125,8 @@ class RangeDeletion {
   readonly #throttle: Throttle;
   /** A linearizable key can outlive its expiration time, so the scan must also list the keys that look expired. */
   readonly #listsExpired: boolean;
+  readonly #turns = new Semaphore(1);
+  #progress = 0;
   #isBucketDeleted = false;
   readonly #counters = { keys_seen: 0, keys_deleted: 0, keys_skipped: 0, keys_left: 0 };
 
@@ -140,34 +142,29 @@ class RangeDeletion {
   }
 
   async execute(): Promise<void> {
-    const { scans, node } = this.#deps;
-    const { bucket, range, level, meter } = this.#range;
+    const width = this.#range.level === 'each-quorum' ? distantDeletesMax : deletesMax;
+    const task = async (key: FoundKey<GetResponse>): Promise<void> => {
+      await this.#delete(key);
+      this.#report();
+    };
+    await forEachOfBatches(this.#batches(), width, task, this.#run.signal);
+  }
+
+  /** Scans the range, and resumes after a failure. */
+  async *#batches(): AsyncGenerator<readonly FoundKey<GetResponse>[], void, undefined> {
+    const { bucket, range, meter } = this.#range;
     const strength: Strength = { kind: 'level', level: readLevelOf(this.#range) };
-    const width = level === 'each-quorum' ? distantDeletesMax : deletesMax;
+    const read = (recordKey: Uint8Array): Promise<GetResponse | undefined> => this.#responses.read(recordKey);
+    const options = { range, records: true, withDeleted: this.#listsExpired, read, meter };
     let from = scanStart;
-    let done = 0;
     for (let attempt = 1; !this.#run.signal.aborted; attempt++) {
       try {
-        const read = (recordKey: Uint8Array): Promise<GetResponse | undefined> =>
-          this.#responses.read(recordKey);
-        const keys = scans.scanBucket(bucket.name, strength, {
-          range,
-          from,
-          records: true,
-          withDeleted: this.#listsExpired,
-          read,
-          meter,
-        });
-        for await (const { found, next, fraction } of keys) {
-          if (this.#run.signal.aborted) return;
-          for (let at = 0; at < found.length; at += width) {
-            if (this.#run.signal.aborted) return;
-            await Promise.all(found.slice(at, at + width).map((key) => this.#delete(key)));
-            this.#report(done);
-          }
+        const batches = this.#deps.scans.scanBucket(bucket.name, strength, { ...options, from });
+        for await (const { found, next, fraction } of batches) {
+          yield found;
           this.#requireBucket();
-          done = fraction;
-          this.#report(done);
+          this.#progress = fraction;
+          this.#report();
           if (next === undefined) return;
           from = next;
           attempt = 1;
@@ -175,12 +172,29 @@ class RangeDeletion {
         }
         return;
       } catch (error) {
-        if (this.#run.signal.aborted) return;
-        this.#requireBucket();
-        if (attempt === attemptsMax) throw error;
-        await sleep(node.env.timers, retryMs, this.#run.signal);
+        await this.#pauseAfter(error, attempt);
       }
     }
+  }
+
+  /** Repeats a read that fails. Resolves with `undefined` if the deletion is canceled first. */
+  async #retried<Result>(read: () => Promise<Result>): Promise<Result | undefined> {
+    for (let attempt = 1; !this.#run.signal.aborted; attempt++) {
+      try {
+        return await read();
+      } catch (error) {
+        await this.#pauseAfter(error, attempt);
+      }
+    }
+    return undefined;
+  }
+
+  /** Throws if the deletion must give up instead. */
+  async #pauseAfter(error: unknown, attempt: number): Promise<void> {
+    if (this.#run.signal.aborted) return;
+    this.#requireBucket();
+    if (attempt === attemptsMax) throw error;
+    await sleep(this.#deps.node.env.timers, retryMs, this.#run.signal);
   }
 
   /**
@@ -220,9 +234,8 @@ class RangeDeletion {
   async #isRecent(
     { recordKey }: FoundKey<GetResponse>,
     { versions, revision }: GetResponse,
+    writtenBefore: number,
   ): Promise<boolean> {
-    const { writtenBefore } = this.#range;
-    if (writtenBefore === undefined) return false;
     if (versions.some(({ writtenAt }) => writtenAt && microsOfTimestamp(writtenAt, '') >= writtenBefore))
       return true;
     if (revision !== undefined) return false;
@@ -239,24 +252,28 @@ class RangeDeletion {
   }
 
   async #delete(found: FoundKey<GetResponse>): Promise<void> {
-    const state = await this.#stateOf(found);
+    const state = await this.#retried(() => this.#stateOf(found));
     this.#requireBucket();
     if (state === undefined) return;
     const counters = this.#counters;
-    const { dryRun, bucket, level } = this.#range;
+    const { dryRun, bucket, level, writtenBefore } = this.#range;
     const { context, revision } = state;
+    const isRecent = (): Promise<boolean | undefined> | false =>
+      writtenBefore !== undefined && this.#retried(() => this.#isRecent(found, state, writtenBefore));
     // A dry run counts only the keys that it would delete.
-    if (dryRun && (await this.#isRecent(found, state))) return;
+    if (dryRun && (await isRecent()) !== false) return;
     counters.keys_seen++;
     if (dryRun) return;
-    await this.#range.meter.payForDelete(this.#keepsWaiting);
-    await this.#throttle.take(1, found.recordKey.length);
+    // Keys take turns, because those that waited together for a rate limit would also start together.
+    await this.#turns.run(async () => {
+      await this.#range.meter.payForDelete(this.#keepsWaiting);
+      await this.#throttle.take(1, found.recordKey.length);
+    });
     if (this.#run.signal.aborted) return;
     this.#requireBucket();
-    if (await this.#isRecent(found, state)) {
-      counters.keys_skipped++;
-      return;
-    }
+    const isKept = await isRecent();
+    if (isKept === true) counters.keys_skipped++;
+    if (isKept !== false) return;
     const request = DeleteRequest.create({
       key: splitRecordKey(found.recordKey),
       causality: { $case: 'context', value: context },
@@ -288,9 +305,9 @@ class RangeDeletion {
     else if (response.current?.state !== GetResponse_State.STATE_ABSENT) counters.keys_skipped++;
   }
 
-  #report(progress: number): void {
+  #report(): void {
     const { keys_seen: seen, keys_deleted: deleted } = this.#counters;
     const detail = this.#range.dryRun ? `${grouped(seen)} keys found` : `${grouped(deleted)} keys deleted`;
-    this.#run.report(progress, detail, this.#counters);
+    this.#run.report(this.#progress, detail, this.#counters);
   }
 }

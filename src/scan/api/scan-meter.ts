@@ -7,7 +7,7 @@ import type { NodeContext } from '../../context/node-context.ts';
 import { isWithinKeyGroup, type RecordRange } from '../../core/layout/key-range.ts';
 import { bucketNameOf, placingPart, recordKeyOf } from '../../core/layout/record-key.ts';
 import type { HotSpots } from '../../core/traffic/hot-spots.ts';
-import { Semaphore, sleep } from '../../env/async.ts';
+import { sleep } from '../../env/async.ts';
 import { nameOf } from '../../env/key-name.ts';
 import type { QuotaAccount } from '../../grpc-server/core/caller-rights.ts';
 import type { Call } from '../../grpc-server/service.ts';
@@ -44,7 +44,6 @@ export class ScanMeter implements PageMeter {
   readonly #range: RecordRange;
   readonly #bucket: string;
   readonly #account: QuotaAccount | undefined;
-  readonly #deletes = new Semaphore(1);
   readonly #total = { pages: 0, records: 0, bytes: 0 };
   /** The size of the current step, which is infinite without a quota, and how much of it has been used. */
   #step: ReadAmount;
@@ -104,12 +103,11 @@ export class ScanMeter implements PageMeter {
     return this.wait(keepsWaiting);
   }
 
-  /** Waits for the quota, and charges the deletion of one key. Concurrent calls take turns, so that they run up no debt. */
-  payForDelete(keepsWaiting: KeepsWaiting): Promise<void> {
-    return this.#deletes.run(async () => {
-      await this.wait(keepsWaiting, 0);
-      if (await keepsWaiting()) this.#account?.charge(1, 0);
-    });
+  /** Waits for the quota, and charges the deletion of one key. Calls must not overlap, or they would run up a debt. */
+  async payForDelete(keepsWaiting: KeepsWaiting): Promise<void> {
+    if (this.#account === undefined) return;
+    await this.wait(keepsWaiting, 0);
+    if (await keepsWaiting()) this.#account.charge(1, 0);
   }
 
   /** A step pays only after it has read, so the jitter keeps all waiting scans from starting at once. */

@@ -28,7 +28,7 @@ export interface RangeDeletionFlags extends WriteFlags, ConditionFlags, RangeSel
 
 const pollMs = 300;
 /** The command prints the deletion's ID after this many polls, because the deletion continues if the command is killed. */
-const quietPolls = 10;
+const quietPolls = 5;
 
 /** Waits for the deletion and returns the exit code. Ctrl-C cancels the deletion. Throws CallFailure and UsageError. */
 export async function deleteRange(run: CommandRun<RangeDeletionFlags>): Promise<number> {
@@ -51,7 +51,8 @@ export async function deleteRange(run: CommandRun<RangeDeletionFlags>): Promise<
   const cancel = clusterCommand(flags, 'delete', '--cancel', now.id);
   for (let polls = 0; now.state === State.STATE_RUNNING; polls++) {
     if (polls === quietPolls) run.note(`To stop the deletion, press Ctrl-C or run: ${cancel}`);
-    await (method === 'cancelOperation' ? sleep(pollMs) : pause(pollMs, interrupted));
+    // The node holds a poll for a moment, so the first one usually sees the end of a small deletion.
+    await (method === 'cancelOperation' ? sleep(pollMs) : pause(polls === 0 ? 1 : pollMs, interrupted));
     method = interrupted.aborted ? 'cancelOperation' : 'getOperation';
     try {
       const response = await client.at(endpoint, true, (node) =>
