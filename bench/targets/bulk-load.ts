@@ -15,6 +15,7 @@ import { RecordCounts } from '../../src/repair/anti-entropy/record-counts.ts';
 import type { EngineKind } from '../../src/storage/engine.ts';
 import { GroupCommit } from '../../src/storage/engines/group-commit.ts';
 import { openEngine } from '../../src/storage/engines/open-engine.ts';
+import { KeyIndex } from '../../src/storage/stores/key-index.ts';
 import { RecordStore } from '../../src/storage/stores/record-store.ts';
 import { TreeStore } from '../../src/storage/stores/tree-store.ts';
 import { shuffled } from '../load/key-chooser.ts';
@@ -43,7 +44,9 @@ export async function bulkLoad(path: string, load: BulkLoad): Promise<void> {
   const engine = await openEngine({ kind: load.engine, path });
   try {
     const dependencies = { engine, env, crc32, commit: new GroupCommit({ engine, env }) };
-    const records = new RecordStore(dependencies);
+    const keyIndex = new KeyIndex({ ...dependencies, isEnabled: () => true });
+    // The store of an earlier commit has no key index.
+    const records = new RecordStore(dependencies, keyIndex.isComplete ? keyIndex : undefined);
     // Without stored Merkle trees, the node would read every record again during the measurement.
     const trees = Array.from({ length: partitions }, () => new PartitionTree());
     const counts = new RecordCounts(partitions);

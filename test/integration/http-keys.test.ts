@@ -400,12 +400,20 @@ describe('lists', () => {
     for (const key of [...keys, 'other']) await send('PUT', `listed/${key}`, 'x');
     const found = await pages('prefix=p+q&limit=3');
     expect(Math.max(...found.map((page) => page.length))).toBe(3);
-    expect(
-      found
-        .flat()
-        .map(({ key }) => key)
-        .sort(),
-    ).toEqual(keys);
+    expect(found.flat().map(({ key }) => key)).toEqual(keys);
+    const reversed = await pages('prefix=p+q&start=p+q1&end=p+q6&reverse=true&limit=2');
+    expect(reversed.flat().map(({ key }) => key)).toEqual(keys.slice(1, 6).reverse());
+  });
+
+  test('a delimiter lists one level, and a listing of the whole bucket includes its groups', async () => {
+    for (const key of ['tree/a/1', 'tree/a/2', 'tree/b', 'k?group=team'])
+      await send('PUT', `listed/${key}`, 'x');
+    expect((await pages('prefix=tree/&delimiter=/&limit=1')).flat()).toEqual([
+      { key: 'tree/a/', folder: true },
+      { key: 'tree/b' },
+    ]);
+    expect((await pages('delimiter=/')).flat()).toContainEqual({ key: '', group: 'team', folder: true });
+    expect((await pages('')).flat()).toContainEqual({ key: 'k', group: 'team' });
   });
 
   test('binary groups, keys and prefixes are lossless', async () => {
