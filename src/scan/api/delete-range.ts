@@ -11,7 +11,7 @@ import {
   quorumAtLeast,
   type Strength,
 } from '../../core/consistency-level.ts';
-import { grouped, invalid } from '../../core/failure.ts';
+import { grouped } from '../../core/failure.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { forEachOfBatches, Semaphore, sleep } from '../../env/async.ts';
@@ -27,7 +27,7 @@ import { agreedMicros } from '../../key-value/request-time.ts';
 import { OperationFailedError, type OperationRun, slowerThrottle } from '../../repair/operations.ts';
 import type { FoundKey } from '../partition-scan.ts';
 import { scanStart } from '../range-scan.ts';
-import { type NamedRange, namedRange } from './named-range.ts';
+import { type NamedRange, namedRange, requireBounds } from './named-range.ts';
 import { type MeteredCaller, ScanMeter } from './scan-meter.ts';
 import { ScanResponses } from './scan-responses.ts';
 import type { ScanDependencies } from './scan-stream.ts';
@@ -70,14 +70,7 @@ export function deleteRangeOf(
   caller: MeteredCaller,
 ): DeleteRange {
   const named = namedRange(request.range, node.buckets, node.limits);
-  const { group, prefix, start, end } = request.range ?? {};
-  // An empty group doesn't count as a bound, because the client probably forgot to set it.
-  const isBounded = [group, prefix, start, end].some((bound) => bound !== undefined && bound.length > 0);
-  if (!isBounded && !request.wholeBucket)
-    throw invalid(
-      'whole_bucket',
-      `must be true to delete every key in bucket "${named.bucket.name}"; to delete fewer keys, set a group, prefix, start or end`,
-    );
+  requireBounds(request, named.bucket, 'delete');
   agreedMicros(node);
   const { dryRun, writtenBefore, keysPerSecondMax, local } = request;
   const { copies, conflictPolicy } = named.bucket;

@@ -27,3 +27,19 @@ export function namedRange(
   const bucket = namedBucket(range.bucket, buckets, 'range.bucket');
   return { bucket, range: recordRangeOf(bucket.name, range) };
 }
+
+/** Throws OperationError if a request would change a whole bucket without saying so. */
+export function requireBounds(
+  { range, wholeBucket }: { readonly range: KeyRange | undefined; readonly wholeBucket: boolean },
+  { name }: Bucket,
+  verb: 'delete' | 'revert',
+): void {
+  const { group, prefix, start, end } = range ?? {};
+  // An empty group doesn't count as a bound, because the client probably forgot to set it.
+  if (wholeBucket || [group, prefix, start, end].some((bound) => bound !== undefined && bound.length > 0))
+    return;
+  throw invalid(
+    'whole_bucket',
+    `must be true to ${verb} every key in bucket "${name}"; to ${verb} fewer keys, set a group, prefix, start or end`,
+  );
+}

@@ -27,6 +27,11 @@ export interface ScanningNode extends OperationDependencies {
   readonly scans: ScanDependencies;
 }
 
+export type ScanCall<Response> = Pick<
+  StreamingCall<Response>,
+  'rights' | 'address' | 'deadlineMs' | 'cancelled' | 'send'
+>;
+
 export interface FoundRow<Row> {
   /** The row to send, or `undefined` if the key is only counted. */
   readonly row: Row | undefined;
@@ -100,9 +105,9 @@ const rowBytes = 200;
  * early. Rejects with StatusError.
  */
 export async function serveScan<Read, Row, Response>(
-  method: 'Scan' | 'Export',
+  method: 'Scan' | 'Export' | 'RevertRange',
   bucket: string,
-  call: StreamingCall<Response>,
+  call: ScanCall<Response>,
   node: ScanningNode,
   optionsOf: () => ScanStreamOptions<Read, Row, Response>,
 ): Promise<boolean> {
@@ -129,7 +134,7 @@ export async function serveScan<Read, Row, Response>(
 }
 
 class FoundStream<Read, Row, Response> {
-  readonly #call: StreamingCall<Response>;
+  readonly #call: ScanCall<Response>;
   readonly #env: Env;
   readonly #meter: ScanMeter;
   readonly #scans: ScanDependencies;
@@ -147,11 +152,7 @@ class FoundStream<Read, Row, Response> {
   #fraction = 0;
 
   /** Throws OperationError if the resume token belongs to a different scan. */
-  constructor(
-    call: StreamingCall<Response>,
-    node: ScanningNode,
-    options: ScanStreamOptions<Read, Row, Response>,
-  ) {
+  constructor(call: ScanCall<Response>, node: ScanningNode, options: ScanStreamOptions<Read, Row, Response>) {
     const { env, scans } = node;
     this.#call = call;
     this.#meter = new ScanMeter(node, call, options.named.range);
