@@ -12,7 +12,7 @@ import {
   targetOf,
 } from '../core/cluster-map/cluster-map.ts';
 import { machineEntries } from '../core/cluster-map/shards.ts';
-import { invalid, OperationError, tooLarge } from '../core/failure.ts';
+import { invalid, notUpgraded, OperationError, tooLarge } from '../core/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { machineCount } from '../core/layout/machines.ts';
 import { parseRegionCopies } from '../core/layout/regions.ts';
@@ -53,6 +53,11 @@ export function newBucket(
   return checkedInRegions(membersOf(map), { name, ...inherited(map, given), ...given }, sizeLimits);
 }
 
+/** Throws OperationError if a member may run a release that can't read a history. */
+export function requireHistorySupport({ history, historyMs }: BucketSettings, isUpgraded: boolean): void {
+  if (!isUpgraded && (history ?? historyMs) !== undefined) throw notUpgraded('a history');
+}
+
 /** Returns the defaults for a new bucket in a cluster with regions. */
 function inherited(map: ClusterMap, given: Written): Written {
   const { copies = {}, readLevel, writeLevel } = defaultBucketOf(map);
@@ -86,7 +91,7 @@ export function newSettings(
   const kept = Object.keys(settings).find((field) => fixed.includes(field));
   if (kept !== undefined) throw invalid('settings', `${kept} cannot be changed; create a new bucket instead`);
   if (hasRegions(map)) return settingsInRegions(map, bucket, readSettings(settings), sizeLimits);
-  const written = asWritten(bucket) as Written;
+  const written = asWritten(settingsOf(bucket)) as Written;
   const { replication: copies = map.replication, ...read } = readSettings(settings);
   // Most settings apply immediately, but a new replication factor applies only after the keys have been copied. The other settings
   // must therefore be valid with both the old and the new factor.

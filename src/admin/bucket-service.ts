@@ -1,4 +1,5 @@
 import { grouped, invalid } from '../core/failure.ts';
+import { historyAgeMs } from '../core/history/history-limits.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { leaderRegionOf } from '../core/layout/regions.ts';
 import { onAnything } from '../core/permission.ts';
@@ -71,6 +72,7 @@ function bucketMessage(bucket: Bucket): WireBucket {
     maxValueBytes: bucket.valueBytesMax,
     copies: { ...bucket.copies },
     leaderRegion: bucket.conflictPolicy === 'linearizable' ? (leaderRegionOf(bucket) ?? '') : '',
-    historyAge: undefined,
+    history: bucket.history,
+    historyAge: bucket.history === undefined ? undefined : durationOfMs(historyAgeMs(bucket)),
   };
 }

@@ -33,11 +33,12 @@ import type { MemberStatus, ObservedChange } from '../reconfiguration/admin/admi
 import type { ClusterAdministration } from '../reconfiguration/admin/cluster-administration.ts';
 import type { ConfirmMap } from '../reconfiguration/admin/confirm-map.ts';
 import { regionLosses } from '../reconfiguration/core/region-loss.ts';
-import { type MessageSizeLimits, newBucket, newSettings } from './bucket-changes.ts';
+import { type MessageSizeLimits, newBucket, newSettings, requireHistorySupport } from './bucket-changes.ts';
 import type { FetchPlan } from './machine-plans.ts';
 import { bucketCopies, changeSpecOf, planMessage } from './plan-messages.ts';
 
 export interface ClusterDependencies extends Pick<NodeContext, 'layout'> {
+  readonly version: { readonly isUpgraded: boolean };
   readonly administration: ClusterAdministration;
   readonly confirmMap: ConfirmMap;
   readonly identity: Pick<NodeContext['store']['identity'], 'foundingRecord'>;
@@ -87,11 +88,13 @@ export function clusterService(dependencies: ClusterDependencies): Service {
       },
       async createBucket({ name, settings }) {
         const bucket = newBucket(layout.map, name, settings, sizeLimits);
+        requireHistorySupport(bucket, dependencies.version.isUpgraded);
         return { mapNumber: (await accepted(administration.createBucket(bucket))).map.number };
       },
       async updateBucket({ name, settings }) {
         const present = namedBucket(name, layout.buckets, 'name');
         const changed = newSettings(layout.map, present, settings, sizeLimits);
+        requireHistorySupport(changed, dependencies.version.isUpgraded);
         const { map } = await accepted(administration.updateBucket(present.name, changed));
         const isCopied = changedCopies(map).some((bucket) => bucket.name === present.name);
         return { mapNumber: map.number, isCopied: isCopied && map.change?.step !== 'cleanup' };

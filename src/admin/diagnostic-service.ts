@@ -8,6 +8,7 @@ import { dotText, type VectorClock } from '../core/causality/clocks.ts';
 import { distinctVersions, hasLiveState, isLive, type VersionedRecord } from '../core/causality/record.ts';
 import { stateAt } from '../core/crdt/typed-state.ts';
 import { grouped, invalid, OperationError } from '../core/failure.ts';
+import { withoutPurged } from '../core/history/purged-values.ts';
 import type { NodeId } from '../core/identity.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import { splitRecordKey } from '../core/layout/record-key.ts';
@@ -79,15 +80,18 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
         const placement = layout.placementFor(stableClassOf(bucket));
         const partition = partitionOf(tokenOf(layout.hash64, recordKey), placement.layout.partitions);
         const merged = mergeViews(views, bucket);
+        const records = views.flatMap(({ response }) => (response.kind === 'found' ? response.record : []));
         return {
           replicas: views.map((view) => ({
             nodeId: view.node,
             home: placement.isReplica(partition, view.node),
             state: nodeStateMessage(topology.viewOf(view.node).state),
             replicaId: dependencies.replicaIdOf(view.node),
-            ...viewMessage(view.response, nowMicros, shown),
+            ...viewMessage(view.response, (record) =>
+              versionsOf(withoutPurged(record, records), nowMicros, shown),
+            ),
           })),
-          merged: merged === undefined ? [] : versionsOf(merged, nowMicros, shown),
+          merged: merged === undefined ? [] : versionsOf(withoutPurged(merged, records), nowMicros, shown),
           explanation: explain(views, merged, nowMicros),
         };
       },
@@ -154,15 +158,14 @@ type ShownParts = 'all' | 'metadata' | 'nothing';
 
 function viewMessage(
   response: ReplicaView['response'],
-  nowMicros: number,
-  shown: ShownParts,
+  versionsIn: (record: VersionedRecord) => WireVersion[],
 ): Pick<WireView, 'versions' | 'clock' | 'contextText' | 'storedBytes' | 'error' | 'damaged'> {
   const empty = { versions: [], contextText: '', storedBytes: 0, error: undefined, damaged: false };
   switch (response.kind) {
     case 'found':
       return {
         ...empty,
-        versions: versionsOf(response.record, nowMicros, shown),
+        versions: versionsIn(response.record),
         clock: { entries: response.record.clock.slice() },
         contextText: clockText(response.record.clock),
         storedBytes: response.bytes,

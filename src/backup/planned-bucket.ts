@@ -112,9 +112,10 @@ function settingsPlan(
         ([region, count]) => count > (copies?.[region] ?? 0),
       );
     const compared = isChosen || hasMore ? withoutPlacement(settings) : settings;
-    // A bucket without a TTL omits the setting, and an empty value resets it.
-    const ttl = present['ttl_ms'] !== undefined && { ttl_ms: '' };
-    return { exists: true, settings, had: differences({ ...ttl, ...compared }, present) };
+    // A bucket omits these settings unless it has them, and an empty value resets them.
+    const optional = ['ttl_ms', 'history', 'history_ms'].filter((field) => present[field] !== undefined);
+    const unset = Object.fromEntries(optional.map((field) => [field, '']));
+    return { exists: true, settings, had: differences({ ...unset, ...compared }, present) };
   }
   if (copies === undefined) return { exists: false, settings, had: differences(saved, settings) };
   // Without a leader region, CreateBucket would choose the cluster's first region instead of the one with the most copies.

@@ -97,8 +97,12 @@ export function configurationFile(
   });
 }
 
-/** Omits the owner class, which a configuration file can't contain. */
-export function settingsOf({ ownerClass: _, ...settings }: Bucket): Omit<Bucket, 'ownerClass'> {
+/** Omits the fields that Kindred assigns, which a configuration file can't contain. */
+export function settingsOf({
+  ownerClass: _,
+  historySince: __,
+  ...settings
+}: Bucket): Omit<Bucket, 'ownerClass' | 'historySince'> {
   return settings;
 }
 

@@ -237,6 +237,18 @@ export const settings = z.strictObject({
     ttl_ms: integer(1, 10 * 365 * dayMs).optional(),
     /** The maximum size of a value, up to 1 MiB. */
     value_bytes_max: integer(1, mib).default(mib),
+    /**
+     * The number of puts and deletes that the history of each key keeps, including the latest. A history is limited to about 1 MiB, and
+     * every write of the key copies it.
+     * @default none
+     */
+    history: integer(1, 1000).optional(),
+    /**
+     * How long the history keeps a write after it has been replaced. A deleted key takes up space for this long. The setting has no
+     * effect without `history`.
+     * @default `604800000` (seven days)
+     */
+    history_ms: integer(1000, 10 * 365 * dayMs).optional(),
   }),
 
   /** These settings control how the node accepts connections. */

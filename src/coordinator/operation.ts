@@ -89,6 +89,11 @@ export type WriteResult =
       readonly versionsHeld: number;
       /** The key's CRDT state, if any. */
       readonly state?: TypedState | undefined;
+      /** The coordinating replica's record after the write and before it. A fallback node reports neither. */
+      readonly record?: VersionedRecord | undefined;
+      readonly before?: VersionedRecord | undefined;
+      /** True if `before` includes the records of a quorum. */
+      readonly hasRead?: boolean;
       readonly report: WriteReport;
     }
   /** Another node ran the operation. `result` is its encoded `kindred.v1.OperationResult`, which may be an error. */

@@ -24,6 +24,7 @@ import {
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { crc32 } from '../env/crc32.ts';
+import { withImportedEntries } from './core/imported-entries.ts';
 import { mergeImported } from './core/merge-imported.ts';
 import { WriteCore } from './core/write-core.ts';
 import type { ReadOperation, ReadResult } from './operation.ts';
@@ -50,6 +51,8 @@ export interface ImportOperation {
   readonly mayGrow: boolean;
   /** The time of the record's last write, if the record hides writes that may still be retried. See `needsHistory`. */
   readonly hiddenUntil?: number | undefined;
+  /** Set if the import adds entries to the key's history. */
+  readonly entry?: { readonly author: Uint8Array; readonly nowMicros: number } | undefined;
 }
 
 /** `contained` means that the replicas already had the whole record. */
@@ -181,7 +184,7 @@ function inDoubt(error: OperationError): OperationError {
 /** Returns the encoded merged record, or `undefined` if the replicas already have all of it. Throws OperationError. */
 function mergeWith(
   held: VersionedRecord | undefined,
-  { bucket, record, recordBytesMax, mayGrow }: ImportOperation,
+  { bucket, record, recordBytesMax, mayGrow, entry }: ImportOperation,
 ): Uint8Array | undefined {
   const decision = mergeImported(held, record, bucket.conflictPolicy);
   if (decision.kind === 'contained') return undefined;
@@ -193,7 +196,14 @@ function mergeWith(
     const problem = `write ${dotText(decision.dot)} cannot be merged because the key's vector clock was compacted without it; import into a new bucket instead`;
     throw invalid('versions', problem);
   }
-  const bytes = encodeRecord(decision.record, crc32);
+  const rules = entry && {
+    bucket,
+    nowMicros: entry.nowMicros,
+    roomBytes: recordBytesMax - encodedLength(record),
+  };
+  const merged =
+    rules === undefined ? decision.record : withImportedEntries(held, decision.record, entry ?? {}, rules);
+  const bytes = encodeRecord(merged, crc32);
   const before = held === undefined ? 0 : encodedLength(held);
   const exceeded = exceedsBounds(decision.record, bytes.length, before, recordBytesMax);
   if (exceeded === 'record-too-large') throw importTooLarge('record', bytes.length, recordBytesMax);

@@ -155,10 +155,20 @@ export class ReplicatedWrite {
     };
     const { outcome, stored } = replica.coordinate(key, intent, options);
     if (outcome.kind === 'written') {
-      const { dot, context, bytes, replayed, record } = outcome;
+      const { dot, context, bytes, replayed, record, before } = outcome;
       const versionsHeld = siblingsIncluding(record, dot, this.#deps.clusterTime.nowMicros());
       const followsQuorum = read && versionsHeld > 0 ? hasRanked(this.#operation, read, replayed) : undefined;
-      this.#made = { dot, context, bytes, replayed, versionsHeld, followsQuorum, state: record.state };
+      this.#made = {
+        dot,
+        context,
+        bytes,
+        replayed,
+        versionsHeld,
+        followsQuorum,
+        record,
+        before,
+        hasRead: read?.peers === 'quorum',
+      };
       this.#mayBeOutranked = !read && !replayed && options.needsMajority && winsByTimestamp(intent, bucket);
       checkSiblings(this.#deps, bucket, recordKey, record);
       this.#isHeld = outcome.isHeld === true;
@@ -419,14 +429,18 @@ export class ReplicatedWrite {
     const { acked, synced, hinted } = core;
     const { self, replica } = this.#deps;
     const { recordKey, strength } = this.#operation;
-    const { dot, context, bytes, replayed, versionsHeld, state } = this.#made as MadeVersion;
+    const { dot, context, bytes, replayed, versionsHeld, record, before, hasRead } = this
+      .#made as MadeVersion;
     const { mapVersion } = this.#plan.placed;
     const result: WriteResult = {
       kind: 'written',
       dot,
       context,
       versionsHeld,
-      state,
+      state: record.state,
+      record,
+      before,
+      hasRead,
       report: { achieved: strength, acked, hinted, synced, replayed, coordinator: self, mapVersion },
     };
     if (this.#isBypassing) this.#deps.bypass.used();

@@ -2,7 +2,6 @@
 
 import type { ClientIntent } from '../core/causality/write-intent.ts';
 import { areMajorities, type ResponseGroup } from '../core/consistency-level.ts';
-import type { TypedState } from '../core/crdt/typed-state.ts';
 import type { Shortfall } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
@@ -75,13 +74,14 @@ export interface LeftHints {
 }
 
 /** The parts of a version that the response needs. The full record isn't kept, because its many objects add GC pressure. */
-export interface MadeVersion extends Pick<WrittenVersion, 'dot' | 'context' | 'bytes' | 'replayed'> {
+export interface MadeVersion
+  extends Pick<WrittenVersion, 'dot' | 'context' | 'bytes' | 'replayed' | 'record' | 'before'> {
   /** See `siblingsIncluding`. */
   readonly versionsHeld: number;
   /** See `RecordChange.followsQuorum`. */
   readonly followsQuorum: true | undefined;
-  /** The CRDT state, for the response to an update. */
-  readonly state: TypedState | undefined;
+  /** True if the write has read a quorum first. */
+  readonly hasRead: boolean;
 }
 
 export interface SentVersion {

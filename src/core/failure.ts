@@ -146,6 +146,8 @@ export type Failure =
   | { readonly kind: 'contention' }
   /** There is no record of whether an earlier attempt was applied. This attempt did nothing. */
   | { readonly kind: 'request-forgotten' }
+  /** An earlier attempt was applied, but the state that it replaced is no longer known. */
+  | { readonly kind: 'previous-forgotten' }
   /** A retried touch found no live value, but an earlier attempt may have succeeded on a replica that didn't respond. */
   | { readonly kind: 'may-be-touched' }
   /** The request depends on the cluster's time, which this node doesn't know. */
@@ -206,6 +208,12 @@ export function prefixed(error: unknown, prefix: string): unknown {
 
 export function tooLarge(field: string, got: number, limit: number, unit = 'bytes'): OperationError {
   return invalid(field, `has ${grouped(got)} ${unit}; the limit is ${grouped(limit)} ${unit}`, 'too-large');
+}
+
+/** Returns the error for a request that the previous release would ignore or couldn't read. */
+export function notUpgraded(feature: string): OperationError {
+  const problem = `${feature} requires every member to run this release; finish the upgrade, start the members that are down, and try again`;
+  return new OperationError({ kind: 'change-rejected', cause: 'state', problem });
 }
 
 /** Formats 1234567 as `1,234,567`, regardless of locale. */

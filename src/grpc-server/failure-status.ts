@@ -225,6 +225,13 @@ const statuses: {
     message:
       'this attempt was not applied, but an earlier one may have been. The key has been restored or written since, and its request history is too short to tell: read the key to check',
   }),
+  'previous-forgotten': () => ({
+    code: status.ABORTED,
+    reason: ErrorReason.ERROR_REASON_REQUEST_FORGOTTEN,
+    outcome: 'unknown',
+    message:
+      "the write was applied by an earlier attempt, but the state that it replaced is no longer known. Don't send it again. If the bucket keeps a history, look for the state there",
+  }),
   'may-be-touched': (_failure, operation) => ({
     code: status.ABORTED,
     reason: ErrorReason.ERROR_REASON_REPLICA_FAILURE,

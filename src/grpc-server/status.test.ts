@@ -61,6 +61,7 @@ const failures: { readonly [K in Failure['kind']]: readonly (Failure & { readonl
   'other-cluster': [{ kind: 'other-cluster', uid: '0a1b2c3d4e5f60' }],
   contention: [{ kind: 'contention' }],
   'request-forgotten': [{ kind: 'request-forgotten' }],
+  'previous-forgotten': [{ kind: 'previous-forgotten' }],
   'may-be-touched': [{ kind: 'may-be-touched' }],
   late: [{ kind: 'late' }],
   'writer-expired': [

@@ -1,8 +1,12 @@
+import type { DeleteRequest, DeleteResponse } from '../gen/kindred/v1/kv.ts';
+import { requirePurgeSupport } from './linearizable/key-changes.ts';
 import { requireNoCondition } from './linearizable/linearizable-options.ts';
 import { deleteLinearizable } from './linearizable/linearizable-writes.ts';
-import type { ClientOperation } from './operation.ts';
+import type { NamedKey } from './named-key.ts';
+import type { ClientOperation, OperationRun } from './operation.ts';
+import { readStateOf } from './read-response.ts';
 import { causalityOf, keepsLaterOf, requestIdOf } from './request-options.ts';
-import { writeResponse } from './write-response.ts';
+import { existedIn, writeResponse } from './write-response.ts';
 
 export const deletion: ClientOperation<'delete'> = {
   name: 'delete',
@@ -13,24 +17,42 @@ export const deletion: ClientOperation<'delete'> = {
     causality.value.length > 0 &&
     buckets.get(key?.bucket || 'default')?.conflictPolicy === 'linearizable',
   async execute(request, run) {
-    const { node } = run;
-    const { options } = request;
+    if (request.returnPrevious === true) run.requireRead();
     const key = run.key(request.key);
-    if (key.bucket.conflictPolicy === 'linearizable') return await deleteLinearizable(request, key, run);
-    requireNoCondition(request);
-    const keepsLater = keepsLaterOf(request);
-    const intent = {
-      kind: 'write',
-      value: undefined,
-      causality: causalityOf(request.causality, key.bucket, key.recordKey, node.tokens),
-      expiry: { kind: 'never' },
-      requestId: requestIdOf(options?.requestId, 'options.request_id'),
-      isRetry: run.retryMark,
-      startByMicros: options?.startByMicros,
-      ...(keepsLater && { keepsLater }),
-    } as const;
-    const result = await node.coordination.write(run.write(key, intent, options));
-    if (result.kind === 'forwarded') return run.forwarded(result);
-    return writeResponse(result, key.recordKey, node);
+    if (request.purge === true && run.how.caller.kind === 'client') requirePurgeSupport(key.bucket, run.node);
+    const isLinearizable = key.bucket.conflictPolicy === 'linearizable';
+    const response = await (isLinearizable ? deleteLinearizable : deleteReplicated)(request, key, run);
+    // The node that has executed a forwarded deletion doesn't know the caller's permissions.
+    return response.existed === undefined || run.mayRead ? response : { ...response, existed: undefined };
   },
 };
+
+async function deleteReplicated(
+  request: DeleteRequest,
+  key: NamedKey,
+  run: OperationRun<'delete'>,
+): Promise<DeleteResponse> {
+  const { node } = run;
+  const { options, returnPrevious } = request;
+  requireNoCondition(request);
+  const keepsLater = keepsLaterOf(request);
+  const intent = {
+    kind: 'write',
+    value: undefined,
+    causality: causalityOf(request.causality, key.bucket, key.recordKey, node.tokens),
+    expiry: { kind: 'never' },
+    requestId: requestIdOf(options?.requestId, 'options.request_id'),
+    isRetry: run.retryMark,
+    startByMicros: options?.startByMicros,
+    author: key.bucket.history === undefined ? undefined : run.author,
+    purges: request.purge,
+    returnsPrevious: returnPrevious,
+    ...(keepsLater && { keepsLater }),
+  } as const;
+  const result = await node.coordination.write(run.write(key, intent, options));
+  if (result.kind === 'forwarded') return run.forwarded(result);
+  const response = writeResponse(result, key.recordKey, node, returnPrevious);
+  if (response.previous !== undefined) return { ...response, existed: existedIn(response.previous) };
+  if (result.hasRead !== true || result.report.replayed) return response;
+  return { ...response, existed: readStateOf(result.before, node.clusterTime.nowMicros()).kind !== 'absent' };
+}

@@ -12,6 +12,7 @@ interface AnyResponse {
   readonly versions?: GetResponse['versions'];
   /** The current value, returned by a write whose condition failed. */
   readonly current?: GetResponse | undefined;
+  readonly previous?: GetResponse | undefined;
   /** The value that an update returned. */
   readonly value?: MergedValue | undefined;
 }
@@ -25,11 +26,17 @@ export function movedBytes(request: AnyRequest, responded: object): number {
   const { key } = request;
   let bytes = (key?.key.length ?? 0) + (key?.groupKey?.length ?? 0) + bytesOf(request.value);
   for (const change of request.changes ?? []) bytes += bytesOfChange(change);
-  for (const { body } of response.versions ?? response.current?.versions ?? []) {
+  for (const { body } of versionsIn(response)) {
     if (body?.$case === 'value') bytes += bytesOf(body.value);
     else if (body?.$case === 'merged') bytes += weightOfValue(body.value);
   }
   return response.value === undefined ? bytes : bytes + weightOfValue(response.value);
+}
+
+/** Returns the versions in the response to a get, or in the state that a write returns. */
+export function versionsIn(responded: object): GetResponse['versions'] {
+  const { versions, current, previous }: AnyResponse = responded;
+  return versions ?? (current ?? previous)?.versions ?? [];
 }
 
 function bytesOf(value: Value | undefined): number {

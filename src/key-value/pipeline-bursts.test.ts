@@ -16,7 +16,7 @@ function openStreams(streams: number, bytesInFlightMax: number) {
     const value = { versions: [{ body: { $case: 'value', value: { data } } as const }] };
     return OperationResult.fromPartial({ result: { $case: 'get', value } });
   };
-  const operations = { isRead: () => true, isRenewal: () => false, execute };
+  const operations = { isRead: () => true, returnsValue: () => true, isRenewal: () => false, execute };
   const times = { requestMs: 1_000, requestMsMax: 1_000, deadlineMarginMs: 0 };
   const options = { ...times, operationsMax: 100, limits: { batchBytesMax: mib } };
   const request = PipelineRequest.create({ operations: Array.from({ length: 64 }, (_, id) => ({ id })) });

@@ -11,6 +11,7 @@ test('a draining stream stops reading while the client does not read its rejecti
   // The first operation never completes, which keeps the stream open.
   const operations = {
     isRead: () => false,
+    returnsValue: () => false,
     execute: () => new Promise(() => {}),
     rejectOperation: () => ItemStatus.fromPartial({}),
   } as unknown as ForwardedOperations;

@@ -16,6 +16,7 @@ export const put: ClientOperation<'put'> = {
   async execute(request, run) {
     const { node } = run;
     const { value, options } = request;
+    if (request.returnPrevious === true) run.requireRead();
     const key = run.key(request.key);
     const { bucket, recordKey } = key;
     if (value === undefined) throw invalid('value', 'is required; to store zero bytes, send an empty Value');
@@ -38,10 +39,12 @@ export const put: ClientOperation<'put'> = {
       isRetry: run.retryMark,
       startByMicros: options?.startByMicros,
       keepsLater: keepsLaterOf(request),
+      author: bucket.history === undefined ? undefined : run.author,
+      returnsPrevious: request.returnPrevious,
     } as const;
     const result = await node.coordination.write(run.write(key, intent, options));
     if (result.kind === 'forwarded') return run.forwarded(result);
     node.metrics.valueBytes.observe(value.data.length);
-    return writeResponse(result, recordKey, node);
+    return writeResponse(result, recordKey, node, request.returnPrevious);
   },
 };

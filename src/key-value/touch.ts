@@ -19,6 +19,7 @@ import {
   expirySetAt,
   hasExpiry,
   hasLiveState,
+  type VersionedRecord,
 } from '../core/causality/record.ts';
 import { touchFingerprint } from '../core/causality/request-memory.ts';
 import { isAboutToExpire } from '../core/causality/touch-margin.ts';
@@ -44,10 +45,12 @@ import { readStateOf } from './read-response.ts';
 import { requestIdOf } from './request-options.ts';
 import { agreedMicros, expiryFromNow } from './request-time.ts';
 import { isUnseenEverywhere } from './write-outcome.ts';
-import { writeReportMessage } from './write-response.ts';
+import { stateMessage, writeReportMessage } from './write-response.ts';
 
 /** The maximum number of attempts when other clients keep deleting and creating the key. */
 const attemptsMax = 5;
+
+type CurrentOf = (record: VersionedRecord | undefined, nowMicros: number) => TouchResponse['current'];
 
 export const touch: ClientOperation<'touch'> = {
   name: 'touch',
@@ -61,6 +64,7 @@ export const touch: ClientOperation<'touch'> = {
     const { node } = run;
     const { coordination, tokens, clusterTime } = node;
     const { options } = request;
+    if (request.returnValue === true) run.requireRead();
     const key = run.key(request.key);
     const { bucket, recordKey } = key;
     if (request.expiry === undefined) throw invalid('expiry', 'is required; set ttl, expire_time or never');
@@ -80,7 +84,9 @@ export const touch: ClientOperation<'touch'> = {
     };
     const write = run.write(key, intent, options);
     const sum = requestSumOf(0, request.expiry);
-    const earlier = await replayedTouch(write, intent, sum, run);
+    const currentOf: CurrentOf = (record, nowMicros) =>
+      request.returnValue === true ? stateMessage(record, recordKey, node, nowMicros) : undefined;
+    const earlier = await replayedTouch(write, intent, { sum, currentOf }, run);
     if (earlier !== undefined && earlier !== 'known-id') return earlier;
     const update: Omit<UpdateIntent, 'context'> = {
       kind: 'update',
@@ -116,7 +122,12 @@ export const touch: ClientOperation<'touch'> = {
         const retried = earlier === undefined && mayReturn ? run.retriedId : undefined;
         if (retried !== undefined && !(await isUnseenEverywhere(node, write, retried)))
           throw new OperationError({ kind: 'may-be-touched' });
-        return { applied: false, context: tokens.encode(seen, recordKey), report: undefined };
+        return {
+          applied: false,
+          context: tokens.encode(seen, recordKey),
+          report: undefined,
+          current: currentOf(record, nowMicros),
+        };
       }
       if (state.kind === 'conflict') {
         const count = state.versions.length + (state.state === undefined ? 0 : 1);
@@ -151,6 +162,7 @@ export const touch: ClientOperation<'touch'> = {
         applied: true,
         context: tokens.encode(result.context, recordKey),
         report: writeReportMessage(result.report),
+        current: currentOf(result.record, nowMicros),
       };
     }
   },
@@ -196,7 +208,7 @@ async function touchCrdt(
 async function replayedTouch(
   { bucket, recordKey, strength, deadlineMs, span }: WriteOperation,
   { requestId, condition = emptyContext, expirySum }: TouchIntent,
-  sum: RequestSum,
+  { sum, currentOf }: { readonly sum: RequestSum; readonly currentOf: CurrentOf },
   { node, mayBeRetry }: OperationRun<'touch'>,
 ): Promise<TouchResponse | 'known-id' | undefined> {
   if (requestId === undefined) return undefined;
@@ -227,6 +239,7 @@ async function replayedTouch(
   return {
     applied: true,
     context: tokens.encode(contextOfReplayedTouch(current.record, found.dot, condition), recordKey),
+    current: currentOf(current.record, clusterTime.nowMicros()),
     // Report one acknowledgment, because only one replica is known to have the write. The consistency level that the first attempt
     // achieved is unknown.
     report: {

@@ -6,7 +6,7 @@ import { OperationError } from '../core/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
-import type { Asking } from './core/key-agreement.ts';
+import { type Asking, latestState, writeRecord } from './core/key-agreement.ts';
 import { collectDeletion, isCollectable } from './core/key-maintenance.ts';
 import { type KeyRequest, readRequest } from './core/key-request.ts';
 import { Leadership, type LedKey } from './core/leadership.ts';
@@ -35,6 +35,29 @@ export class KeyCollection {
   constructor(dependencies: KeyCollectionDependencies, { graceMs }: { readonly graceMs: number }) {
     this.#deps = dependencies;
     this.#roundMsMin = Math.min(roundMsMin, graceMs);
+  }
+
+  /** Stores the history that `trim` returns, unless another node leads the key. Rejects with EngineError. */
+  async rewriteHistory(
+    { recordKey, partition, bucket }: Omit<AskedKey, 'ownerClass'> & { readonly bucket: Bucket },
+    trim: (state: LinearizableRecord) => Uint8Array | undefined,
+  ): Promise<void> {
+    const { env, self, owners, leaders } = this.#deps;
+    const key = { recordKey, partition, ownerClass: stableClassOf(bucket) };
+    const place = leaders.of(key);
+    if (place.present === undefined && owners.replicasOf(key)[0] !== self) return;
+    const lead = await place.ready(0);
+    if (!(lead instanceof Leadership)) return;
+    function* rewrite(led: Leadership, ledKey: LedKey): Asking<boolean> {
+      const state = yield* latestState(led, ledKey);
+      if (state === undefined || state.intent !== undefined) return false;
+      const history = trim(state);
+      return (
+        history === state.history ||
+        (yield* writeRecord(ledKey, { ...state, history, stamp: led.nextStamp() }))
+      );
+    }
+    await place.execute(lead, key, rewrite, env.clock.monotonicMs() + collectMsMax);
   }
 
   /**

@@ -62,6 +62,8 @@ export type KeyResult =
       readonly revision: number;
       /** True if an earlier attempt applied the write. */
       readonly isReplayed: boolean;
+      /** The key's current state, if the write is replayed. */
+      readonly state?: LinearizableRecord | undefined;
       readonly report: KeyReport;
     }
   /** The operation was a read, or a write that could not be applied. `state` is the key's current state. */

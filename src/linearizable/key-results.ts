@@ -17,8 +17,8 @@ export function resultOf(
 ): KeyResult {
   switch (served.kind) {
     case 'written': {
-      const { kind, revision, isReplayed } = served;
-      return { kind, revision, isReplayed, report };
+      const { kind, revision, isReplayed, state } = served;
+      return { kind, revision, isReplayed, state, report };
     }
     case 'unchanged':
       return { kind: served.kind, state: served.state, report };

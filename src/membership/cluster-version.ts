@@ -5,6 +5,7 @@
 
 import type { NodeContext } from '../context/node-context.ts';
 import { newestFormat } from '../core/format-numbers.ts';
+import type { NodeId } from '../core/identity.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import { logFailure } from '../storage/log-failure.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
@@ -49,6 +50,13 @@ export class ClusterVersion {
    */
   get isUpgraded(): boolean {
     return this.#deps.identity.writtenFormat >= this.reads;
+  }
+
+  /** True if a connected member runs the previous release, and would ignore the new fields of a forwarded request. */
+  get hasOlderPeer(): boolean {
+    const isOlder = (node: NodeId): boolean =>
+      (this.#peers?.processOf(node)?.newestStorageFormat ?? this.reads) < this.reads;
+    return !this.isUpgraded && this.#deps.layout.others.some(({ id }) => isOlder(id));
   }
 
   /** Call this before the peers connect. `generation` is the one in this node's handshake. */

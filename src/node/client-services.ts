@@ -84,6 +84,7 @@ export function clientServices(
       confirmMap,
       identity: parts.store.identity,
       fetchPlan: planFetcher({ env, layout, members, plans }),
+      version: parts.version,
       sizeLimits: { ...config.limits, ...config.peers },
       layout,
     }),

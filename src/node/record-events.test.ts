@@ -24,6 +24,7 @@ function notifiedBy(act: (events: RecordEvents) => void): string {
       reclaimer: tracker('reclaimer'),
       expirySweep: tracker('sweep'),
       expiredValues: tracker('expired'),
+      agedHistories: { reread: () => {} },
       recordCache: { evict: note('recordCache') },
       closing: { resetHistory: note('closing'), shouldClose: (_, record) => record === long },
     },

@@ -7,6 +7,7 @@ import type { LateWrites } from '../reconfiguration/rebalance/late-writes.ts';
 import type { ExchangeLog } from '../repair/anti-entropy/exchange-log.ts';
 import type { ReplicaTrees } from '../repair/anti-entropy/replica-trees.ts';
 import type { EpochClosing } from '../repair/epoch-closing.ts';
+import type { AgedHistories } from '../repair/expiry/aged-histories.ts';
 import type { ExpiredValues } from '../repair/expiry/expired-values.ts';
 import type { ExpirySweep } from '../repair/expiry/expiry-sweep.ts';
 import type { TombstonePolicy } from '../repair/tombstones/tombstone-policy.ts';
@@ -26,6 +27,7 @@ export interface RecordTrackers {
   readonly reclaimer: Pick<SpaceReclaimer, 'changed'>;
   readonly expirySweep: Pick<ExpirySweep, 'changed'>;
   readonly expiredValues: Pick<ExpiredValues, 'changed'>;
+  readonly agedHistories: Pick<AgedHistories, 'reread'>;
   readonly recordCache: Pick<RecordCache, 'evict'>;
   readonly closing: Pick<EpochClosing, 'resetHistory' | 'shouldClose'>;
 }
@@ -77,6 +79,7 @@ export class RecordEvents implements RecordChanges {
   /** Handles a record that a tree rebuild has read. This is the only chance to compact a key that is never written again. */
   reread(recordKey: Uint8Array, record: Uint8Array): void {
     if (this.#trackers.closing.shouldClose(recordKey, record)) this.#compactClock(recordKey);
+    this.#trackers.agedHistories.reread(recordKey, record);
   }
 
   foundCorrupt(recordKey: Uint8Array): void {

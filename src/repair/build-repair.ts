@@ -15,6 +15,7 @@ import { HistoryTransfer } from './anti-entropy/history-transfer.ts';
 import { LostRecords } from './anti-entropy/lost-records.ts';
 import { ReplicaTrees, type ReplicaTreesDependencies } from './anti-entropy/replica-trees.ts';
 import { EpochClosing, type EpochClosingOptions, longClock } from './epoch-closing.ts';
+import { AgedHistories, type AgedHistoriesDependencies } from './expiry/aged-histories.ts';
 import { ExpiredValues, type ExpiredValuesDependencies } from './expiry/expired-values.ts';
 import { ExpirySweep, type ExpirySweepDependencies } from './expiry/expiry-sweep.ts';
 import { HintKeeper } from './hints/hint-keeper.ts';
@@ -52,6 +53,7 @@ export interface LocalRepair {
 export interface Expiry {
   readonly expirySweep: ExpirySweep;
   readonly expiredValues: ExpiredValues;
+  readonly agedHistories: AgedHistories;
 }
 
 export interface Hints {
@@ -165,7 +167,9 @@ export function buildLocalRepair(
 
 export function buildExpiry(
   node: Replicated & RecordAccess & Tracking & Membership & CoordinatorFeature,
-  hooks: Pick<ExpiredValuesDependencies, 'askLeader'> & Pick<ExpirySweepDependencies, 'confirmedMicros'>,
+  hooks: Pick<ExpiredValuesDependencies, 'askLeader'> &
+    Pick<ExpirySweepDependencies, 'confirmedMicros'> &
+    Pick<AgedHistoriesDependencies, 'rewrite'>,
 ): Expiry {
   const deps = { ...node, ...hooks, onError: logFailure(node.log, 'reclaiming expired values') };
   const expiredValues = new ExpiredValues(deps);
@@ -175,7 +179,7 @@ export function buildExpiry(
     visit: (entry, isRetry) => expiredValues.visit(entry, isRetry),
     throttle: node.background.throttle('comparison'),
   });
-  return { expirySweep, expiredValues };
+  return { expirySweep, expiredValues, agedHistories: new AgedHistories(deps) };
 }
 
 export function buildHints(node: Replicated & Membership): Hints {

@@ -240,7 +240,8 @@ export class Replica {
         ? this.store(key, current, record, bytes, isHeld ? fsynced : options, options.found)
         : held?.stored;
       if (isHeld && stored !== undefined) this.#held.queued(key.recordKey, record.clock, identity, stored);
-      const written = { kind: 'written', dot, context, record, bytes, replayed, isHeld } as const;
+      const before = known?.record;
+      const written = { kind: 'written', dot, context, record, bytes, replayed, isHeld, before } as const;
       if (decision.kind === 'replayed' || decision.made === undefined) return { outcome: written, stored };
       return { outcome: { ...written, made: decision.made }, stored };
     } catch (error) {
@@ -439,6 +440,7 @@ export class Replica {
       attempt,
       isSettled,
       membersMax: this.#options.membersMax,
+      recordBytesMax: this.#options.recordBytesMax,
       tick: (after) => timestampBefore(options.readMs, clock, after),
     };
     if (intent.kind !== 'write') return decide(local, intent, rules);

@@ -1,12 +1,13 @@
 import { mapKeyOf } from '../core/bytes.ts';
 import { invalid } from '../core/failure.ts';
 import type { Attempt, Lease, LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
-import type { KeyStepResult } from '../gen/kindred/peer/v1/transaction.ts';
+import type { CommitAttempt, KeyStepResult } from '../gen/kindred/peer/v1/transaction.ts';
 import { receipts } from '../linearizable/core/key-receipt.ts';
 import { checkLease } from '../linearizable/core/lease.ts';
-import { outcomes } from './core/status-record.ts';
+import type { TaggedRequest } from './core/request-tag.ts';
+import { countsLengthMax, joinCounts, outcomes } from './core/status-record.ts';
 import type { KeySteps } from './key-steps.ts';
-import type { Transaction } from './transaction.ts';
+import { type Transaction, writtenKeys } from './transaction.ts';
 
 /** What an attempt has learned while holding all of its locks. */
 export interface Prepared {
@@ -62,6 +63,36 @@ export function outcomeOf({ keys }: Transaction, { results, hasLeaseEnded }: Pre
     failedCheck === undefined ? [] : (keys[at]?.checks[failedCheck] as number),
   );
   return failed.length === 0 ? outcomes.applied : outcomes.checkFailed + Math.min(...failed);
+}
+
+/** Returns the step that commits an attempt, and what its caller gets if that succeeds. */
+export function commitOf(
+  transaction: Transaction,
+  { id, body, expiries }: TaggedRequest,
+  outcome: number,
+  results: readonly KeyStepResult[],
+): {
+  readonly value: CommitAttempt;
+  readonly stamps: readonly number[];
+  readonly counts: string | undefined;
+} {
+  const intents = writtenKeys(transaction).map(({ recordKey }, index) => ({
+    recordKey,
+    stamp: (results[index] as KeyStepResult).intentStamp,
+  }));
+  const counts = outcome === outcomes.applied ? joinCounts(results.map((each) => each.counts)) : undefined;
+  const isKept = transaction.keepsCounts === true && (counts?.length ?? 0) <= countsLengthMax;
+  const resolvesIntents = transaction.running?.wasBlocked === true;
+  const value = {
+    id,
+    body,
+    expiries,
+    outcome,
+    intents,
+    resolvesIntents,
+    counts: isKept ? counts : undefined,
+  };
+  return { value, stamps: intents.map(({ stamp }) => stamp), counts };
 }
 
 export function receiptIn(locks: readonly KeyStepResult[]): number | undefined {

@@ -19,6 +19,7 @@ import type { DeadlineOptions } from '../grpc-server/deadline.ts';
 import { encodeMessage } from '../grpc-server/encode-message.ts';
 import { type Service, type StreamingCall, service } from '../grpc-server/service.ts';
 import { execute, fromClient, fromThisNode, type OperationDependencies } from '../key-value/operation.ts';
+import { readRecord as readWithHistory } from '../key-value/read-record.ts';
 import { forTransfer } from '../key-value/stored-limits.ts';
 import { appendedFields, transferGet } from '../key-value/transfer-get.ts';
 import { type NamedRange, namedRange } from '../scan/api/named-range.ts';
@@ -33,6 +34,7 @@ import {
 import { recentDeletion, recentExpiry } from './core/dead-keys.ts';
 import { isExpiredRecord } from './core/expired-record.ts';
 import { boundToken, unboundToken } from './core/export-token.ts';
+import { withReadableHistory } from './exported-history.ts';
 import { exportedLinearizable, exportedRecord, exportedValue } from './exported-record.ts';
 import { type ImportDependencies, ImportRecords } from './import-records.ts';
 import { replicaMerge, withAvailableLease } from './merged-replicas.ts';
@@ -92,7 +94,7 @@ export async function exportRecords(
           node.wholeExports,
           named,
           (key) => readRecord(named.bucket, key, linearizable, node),
-          deadKeyRowOf(request, () => cutoffOf(node)),
+          deadKeyRowOf(request, named.bucket, () => cutoffOf(node)),
         );
       return exportOf(request, named, whole, call, node);
     });
@@ -111,10 +113,14 @@ function cutoffOf(node: ExportingNode): number {
   return time.kind === 'confirmed' ? time.micros : 0;
 }
 
-function deadKeyRowOf(request: ExportRequest, nowMicros: () => number): DeadKeyRow | undefined {
+function deadKeyRowOf(
+  request: ExportRequest,
+  bucket: Bucket,
+  nowMicros: () => number,
+): DeadKeyRow | undefined {
   if (request.includeRecentDeadKeys !== true) return undefined;
   return (recordKey, state) => {
-    const deletion = recentDeletion(state, nowMicros());
+    const deletion = recentDeletion(state, nowMicros(), bucket);
     return deletion && exportedRecord(recordKey, deletion);
   };
 }
@@ -139,7 +145,7 @@ function exportOf(
   let proof: ExportProof | undefined;
   let hadTransactions: boolean | undefined;
   let expiredMicros = cutoffOf(node);
-  const deadKeyRow = deadKeyRowOf(request, () => expiredMicros);
+  const deadKeyRow = deadKeyRowOf(request, bucket, () => expiredMicros);
   const founding = node.foundingRecord();
   return {
     named,
@@ -169,7 +175,7 @@ function exportOf(
       const isExpired = omitExpired === true && isExpiredRecord(record, expiredMicros);
       if (isExpired && request.includeRecentDeadKeys !== true) return undefined;
       const decoded = decodeRecord(record, crc32);
-      const kept = isExpired ? recentExpiry(decoded, expiredMicros) : decoded;
+      const kept = isExpired ? recentExpiry(decoded, expiredMicros, bucket) : decoded;
       return kept && { row: exportedRecord(recordKey, kept), bytes: record.length };
     },
     onStart: async () => {
@@ -187,13 +193,16 @@ function exportOf(
     },
     messageOf: ({ rows: records, progress, ...message }) => {
       expiredMicros = cutoffOf(node);
+      const nowMicros = node.clusterTime.nowMicros();
+      const readable = (record: ExportedRecord): ExportedRecord =>
+        withReadableHistory(record, bucket, nowMicros);
       return {
         ...message,
         resumeToken: boundToken(message.resumeToken, founding?.clusterUid),
-        records,
+        records: records.map(readable),
         progress: progress.fraction,
         hadTransactions,
-        corrections: corrections.splice(0),
+        corrections: corrections.splice(0).map(readable),
         proof,
       };
     },
@@ -259,6 +268,10 @@ async function readRecord(
     return record && exportedRecord(recordKey, record);
   }
   const request = { key: splitRecordKey(recordKey), options: undefined };
+  if (bucket.history !== undefined) {
+    const { state } = await readWithHistory(request, fromThisNode(deadlineMs), forTransfer(node));
+    return state && exportedLinearizable(recordKey, state);
+  }
   const response = await execute(transferGet, request, fromThisNode(deadlineMs), forTransfer(node));
   return exportedValue(recordKey, response, appendedFields(response));
 }

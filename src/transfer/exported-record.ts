@@ -40,7 +40,8 @@ import { sizeOfValues, type ValueSize } from './value-size.ts';
 const noBytes = new Uint8Array(0);
 
 export function exportedRecord(recordKey: Uint8Array, record: VersionedRecord): ExportedRecord {
-  return { key: splitRecordKey(recordKey), ...exportedVersions(record) };
+  const exported = { key: splitRecordKey(recordKey), ...exportedVersions(record) };
+  return record.history === undefined ? exported : { ...exported, history: record.history };
 }
 
 export function exportedVersions({ clock, versions, state }: VersionedRecord): Omit<ExportedRecord, 'key'> {
@@ -119,7 +120,8 @@ export function exportedLinearizable(
   const { versions, state } = shownRecord(record);
   const shown = versions.map((version) => versionMessage(version, 0, false));
   if (state !== undefined) shown.push(mergedVersion(state, false));
-  return exportedValue(recordKey, { versions: shown, revision: record.revision }, state?.fields);
+  const exported = exportedValue(recordKey, { versions: shown, revision: record.revision }, state?.fields);
+  return exported && record.history ? { ...exported, history: record.history } : exported;
 }
 
 /**

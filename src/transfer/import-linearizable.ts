@@ -8,6 +8,8 @@ import { distinctVersions, isLive, type VersionedRecord } from '../core/causalit
 import { recentChange } from '../core/causality/request-history.ts';
 import { stateAt } from '../core/crdt/typed-state.ts';
 import { invalid } from '../core/failure.ts';
+import { emptyHistory } from '../core/history/entry.ts';
+import { encodeHistory } from '../core/history/history-codec.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { splitRecordKey } from '../core/layout/record-key.ts';
 import { type Change, DeleteRequest, PutRequest, UpdateRequest } from '../gen/kindred/v1/kv.ts';
@@ -17,7 +19,12 @@ import { StatusError } from '../grpc-server/status.ts';
 import { deletion } from '../key-value/delete.ts';
 import { get } from '../key-value/get.ts';
 import { mergedValueOf } from '../key-value/merged-value.ts';
-import { execute, fromThisNode, type OperationDependencies } from '../key-value/operation.ts';
+import {
+  type Circumstances,
+  execute,
+  fromThisNode,
+  type OperationDependencies,
+} from '../key-value/operation.ts';
 import { put } from '../key-value/put.ts';
 import { requestIdBytes, ttlMicrosMax } from '../key-value/request-options.ts';
 import { encodeValue } from '../key-value/stored-value.ts';
@@ -34,6 +41,8 @@ export interface LinearizableImport {
   readonly node: OperationDependencies;
   /** The cluster's time. A node whose clock is ahead would skip live keys as expired. */
   readonly nowMicros: number;
+  /** The caller, which becomes the author of a value that has no history. */
+  readonly identity?: string;
 }
 
 /** `kept` means that the key already has a different value. */
@@ -74,16 +83,29 @@ function gapOptions({ record, nowMicros }: LinearizableImport): Partial<WriteOpt
   return { requestId, retry: false };
 }
 
-/** Leaves the gap of a deleted or expired key in a tombstone. A key that has a value stays as it is. */
+function circumstancesOf(
+  { deadlineMs, identity = '' }: LinearizableImport,
+  history: Uint8Array | undefined,
+): Circumstances {
+  return { ...fromThisNode(deadlineMs), caller: { kind: 'client', rights: undefined, identity, history } };
+}
+
+/** Leaves the gap and the history of a deleted or expired key in a tombstone. A key that has a value stays as it is. */
 async function noteDeadKey(asked: LinearizableImport): Promise<LinearizableImportResult> {
   const options = gapOptions(asked);
-  if (options === undefined) return 'contained';
+  const { history } = asked.record;
+  if (options === undefined && history === undefined) return 'contained';
   const request = DeleteRequest.fromPartial({
     key: splitRecordKey(asked.recordKey),
     condition: { test: { $case: 'absent', value: true } },
     options,
   });
-  await execute(deletion, request, fromThisNode(asked.deadlineMs), asked.node);
+  await execute(
+    deletion,
+    request,
+    circumstancesOf(asked, history ?? encodeHistory(emptyHistory)),
+    asked.node,
+  );
   return 'contained';
 }
 
@@ -104,7 +126,7 @@ async function putValue(
     returnCurrent: true,
     options: gapOptions(asked),
   });
-  const response = await execute(put, request, fromThisNode(asked.deadlineMs), asked.node);
+  const response = await execute(put, request, circumstancesOf(asked, asked.record.history), asked.node);
   if (response.applied === true) return 'merged';
   const held = response.current?.versions[0]?.body;
   const isSame = held?.$case === 'value' && equalBytes(encodeValue(held.value), encodeValue(value));

@@ -5,6 +5,7 @@
 
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import { type ImportOperation, type ImportResult, importTooLarge } from '../coordinator/record-import.ts';
+import { withHistory } from '../core/causality/record.ts';
 import { needsHistory, recentChange } from '../core/causality/request-history.ts';
 import { type Failure, invalid, OperationError, tooLarge } from '../core/failure.ts';
 import { revisionOfContext } from '../core/linearizable/linearizable-record.ts';
@@ -31,11 +32,13 @@ import {
 } from '../grpc-server/status.ts';
 import { codeText } from '../grpc-server/status-code.ts';
 import { auditWrite } from '../key-value/audit-write.ts';
+import { authorOf } from '../key-value/caller.ts';
 import { confirmedError, namedKey, UnknownBucketError } from '../key-value/named-key.ts';
 import { fromClient, type OperationDependencies } from '../key-value/operation.ts';
 import { agreedMicros } from '../key-value/request-time.ts';
 import { forTransfer, storedLimits } from '../key-value/stored-limits.ts';
 import type { ClusterVersion } from '../membership/cluster-version.ts';
+import { historyOfExport } from './exported-history.ts';
 import { recordOfExport } from './exported-record.ts';
 import { GrowingBuffer } from './growing-buffer.ts';
 import { importLinearizable } from './import-linearizable.ts';
@@ -47,7 +50,7 @@ export interface ImportDependencies extends OperationDependencies {
   readonly admission: Admission;
   readonly revisions: Pick<RevisionAdvance, 'pass'>;
   readonly coordinator: Pick<Coordinator, 'import' | 'importBatch'>;
-  readonly version: Pick<ClusterVersion, 'isUpgraded'>;
+  readonly version: Pick<ClusterVersion, 'isUpgraded' | 'hasOlderPeer'>;
   /** Returns the maximum size of a call to another node. */
   readonly peerMessageBytesMax: () => number;
 }
@@ -356,14 +359,15 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     const rejection = rejectionOf(rights, bucketName) ?? rights?.begin(bucketName);
     if (rejection !== undefined) throw new OperationError(rejection);
     const { bucket, recordKey } = namedKey(message.key, this.#deps.buckets, storedLimits);
-    const record = recordOfExport(message);
+    const record = withHistory(recordOfExport(message), historyOfExport(message, bucket));
     const isStored = bucket.conflictPolicy !== 'linearizable';
     if (isStored && record.state?.lifetimes !== undefined && !this.#deps.version.isUpgraded)
       throw invalid(
         'versions',
         'has a CRDT in a newer storage format than the cluster writes; upgrade and start every node, and then import it again',
       );
-    if (rights?.isCounted === true) rights.moved(bucketName, recordKey.length + bytesOf(record.versions));
+    if (rights?.isCounted === true)
+      rights.moved(bucketName, recordKey.length + bytesOf(record.versions) + (record.history?.length ?? 0));
     return { index, bucket, recordKey, record };
   }
 
@@ -385,14 +389,17 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
       // `#count` audits the record, under the caller's identity.
       const node = { ...forTransfer(this.#deps), audit: undefined };
       const nowMicros = agreedMicros(this.#deps);
-      return await importLinearizable({ bucket, recordKey, record, deadlineMs, node, nowMicros });
+      const identity = this.#call.rights?.describe().identity ?? '';
+      return await importLinearizable({ bucket, recordKey, record, deadlineMs, node, nowMicros, identity });
     }
     return await this.#deps.coordinator.import(this.#operationOf(checked, deadlineMs));
   }
 
   #operationOf({ bucket, recordKey, record }: CheckedRecord, deadlineMs: number): ImportOperation {
     const mayGrow = !this.#deps.storedBytes.isFull(bucket.name);
-    const changedAt = recentChange(record, this.#deps.clusterTime.nowMicros());
+    const nowMicros = this.#deps.clusterTime.nowMicros();
+    const changedAt = recentChange(record, nowMicros);
+    const addsEntries = bucket.history !== undefined && record.history === undefined;
     const hiddenUntil = changedAt !== undefined && needsHistory(record) ? changedAt : undefined;
     return {
       bucket,
@@ -402,6 +409,9 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
       recordBytesMax: this.#recordBytesMax,
       mayGrow,
       hiddenUntil,
+      entry: addsEntries
+        ? { author: authorOf(this.#call.rights?.describe().identity), nowMicros }
+        : undefined,
     };
   }
 

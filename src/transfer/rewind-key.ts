@@ -19,6 +19,7 @@ import { PutRequest, PutResponse } from '../gen/kindred/v1/kv.ts';
 import { Value } from '../gen/kindred/v1/types.ts';
 import { encodeMessage } from '../grpc-server/encode-message.ts';
 import { microsOfTimestamp, timestampOf } from '../grpc-server/protobuf-time.ts';
+import { withAuthor } from '../key-value/caller.ts';
 import type { ForwardedPut } from '../key-value/forwarded-operation.ts';
 import { tooManyMembers } from '../key-value/linearizable/key-changes.ts';
 import type { NamedKey } from '../key-value/named-key.ts';
@@ -95,7 +96,10 @@ async function rewind(request: RewindRequest, run: OperationRun<'put'>): Promise
   if (rights?.isCounted === true) rights.moved(key.bucket.name, encodeMessage(ExportedRecord, record).length);
   const encodeForwarded = (): Uint8Array => {
     const flagged = { ...request, options: options && { ...options, retry: intent.isRetry } };
-    return encodeMessage(ForwardedRewind, { request: encodeMessage(RewindRequest, flagged) });
+    return withAuthor(
+      encodeMessage(ForwardedRewind, { request: encodeMessage(RewindRequest, flagged) }),
+      run.author,
+    );
   };
   if (key.bucket.conflictPolicy === 'linearizable')
     return await rewindLinearizable(request, intent, { key, run, encodeForwarded });
@@ -140,7 +144,7 @@ function intentOf(
   { context: token, counts, ifAbsent, time, dryRun, options }: RewindRequest,
   saved: VersionedRecord,
   { bucket, recordKey }: NamedKey,
-  { node, how }: OperationRun<'put'>,
+  { node, how, author }: OperationRun<'put'>,
 ): RewindIntent {
   const context = node.tokens.decode(token, recordKey, 'context');
   if (context === undefined) throw invalid('context', 'is required; pass the context of a read of this key');
@@ -176,6 +180,7 @@ function intentOf(
   const requestId = requestIdOf(options?.requestId, 'options.request_id');
   return {
     kind: 'rewind',
+    author,
     context,
     versions,
     changes: state === undefined ? [] : anyChangesOf(changesOfState(state), 'record', bucket, node.limits),

@@ -8,7 +8,12 @@ import { encodeContent, updateContent } from '../core/linearizable/key-content.t
 import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import type { RewindRequest } from '../gen/kindred/v1/export.ts';
 import { PutResponse } from '../gen/kindred/v1/kv.ts';
-import { deleteRejection, replaceRejection, tooManyMembers } from '../key-value/linearizable/key-changes.ts';
+import {
+  deleteRejection,
+  recordingOf,
+  replaceRejection,
+  tooManyMembers,
+} from '../key-value/linearizable/key-changes.ts';
 import { writeChoices } from '../key-value/linearizable/linearizable-options.ts';
 import { rejection } from '../key-value/linearizable/linearizable-writes.ts';
 import type { NamedKey } from '../key-value/named-key.ts';
@@ -30,6 +35,7 @@ export async function rewindLinearizable(
   const { ifAbsent, isDryRun, isRetry } = intent;
   const causality = { $case: 'context', value: context } as const;
   const choices = writeChoices({ causality, options }, key, { tokens: node.tokens, isRetry, body: 0 });
+  const recording = recordingOf(key.bucket, node, () => run.author);
   let changed: ChangedValue | OperationError | undefined;
   const operation = run.keyOperation(key, {
     // The revision of an absent key can change without a write.
@@ -38,7 +44,7 @@ export async function rewindLinearizable(
     isRetry,
     change(state, stamp) {
       changed = rewoundValue(state, intent, { bucket: key.bucket, stamp }, node);
-      return changed instanceof OperationError || isDryRun ? undefined : changed;
+      return changed instanceof OperationError || isDryRun ? undefined : { ...changed, recording };
     },
   });
   const result = await node.keyOperations.execute({ ...operation, encodeForwarded });

@@ -179,10 +179,15 @@ function bucketJson(bucket: Bucket) {
     warnSiblings: bucket.warnSiblings,
     maxSiblings: bucket.maxSiblings,
     maxValueBytes: bucket.maxValueBytes,
+    ...(bucket.history !== undefined && {
+      history: bucket.history,
+      historyMs: durationMsOf(bucket.historyAge) ?? 0,
+    }),
   };
 }
 
 function bucketsText(buckets: readonly BucketReport[], columns: number): string {
+  const hasHistory = buckets.some(({ history }) => history !== undefined);
   const head = [
     'bucket',
     buckets.some(({ copies }) => copies !== undefined) ? 'copies' : 'N',
@@ -194,6 +199,7 @@ function bucketsText(buckets: readonly BucketReport[], columns: number): string 
     'blind',
     'ttl',
     'max value',
+    ...(hasHistory ? ['history'] : []),
   ];
   const rows = buckets.map((bucket) => [
     bucket.name,
@@ -208,6 +214,13 @@ function bucketsText(buckets: readonly BucketReport[], columns: number): string 
     bucket.blindWrites,
     bucket.ttlMs === null ? 'never' : formatDurationMs(bucket.ttlMs),
     bytesText(bucket.maxValueBytes),
+    ...(hasHistory
+      ? [
+          bucket.history === undefined
+            ? 'none'
+            : `${bucket.history} for ${formatDurationMs(bucket.historyMs ?? 0)}`,
+        ]
+      : []),
   ]);
   return plainTable(head, rows, columns);
 }

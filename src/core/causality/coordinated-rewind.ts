@@ -97,9 +97,9 @@ export function decideRewind(
   const own = { replica: given.own.replica, epochFloor: 0, opensEpoch: true, nextEpoch: () => epoch };
   const rules = { ...given, own, nowMicros, isSettled: false };
   const isCrdt = intent.changes.length > 0;
-  const state = withHistory(local, history);
+  const state = withSavedCounters(local, history);
   let record = withState(
-    { clock: joinClocks(known, context.clock), versions: local?.versions ?? [] },
+    { clock: joinClocks(known, context.clock), versions: local?.versions ?? [], history: local?.history },
     state && deleteValue(isCrdt ? withoutCounters(state) : state, hasSeen, 0),
   );
 
@@ -114,6 +114,7 @@ export function decideRewind(
       expiry: expiresAt === undefined ? { kind: 'never' } : { kind: 'at', micros: expiresAt },
       requestId: isLast ? requestId : undefined,
       keepsLater: true,
+      author: intent.author,
     };
     const decision = decideWrite(record, write, rules);
     if (decision.kind !== 'write') return decision;
@@ -126,7 +127,7 @@ export function decideRewind(
   return decideUpdate(record, { ...intent, kind: 'update', context, changes }, rules);
 }
 
-function withHistory(
+function withSavedCounters(
   local: VersionedRecord | undefined,
   { clock, counters }: History,
 ): TypedState | undefined {

@@ -3,6 +3,7 @@
 import { type Change, liveSizeOf, removesSeen } from '../crdt/fields.ts';
 import { withoutRemovedCounters } from '../crdt/removed-counters.ts';
 import { mapFields, stateAt, updateState } from '../crdt/typed-state.ts';
+import { withoutVersions } from '../history/add-entry.ts';
 import { matchesSum } from '../request-sum.ts';
 import {
   type Actor,
@@ -16,7 +17,14 @@ import {
 } from './clocks.ts';
 import { latestWrittenAt, nextDot, withKnownEpochs } from './coordinated-write.ts';
 import { mustRead } from './read-first.ts';
-import { contextCovers, contextOf, emptyContext, isLive, type VersionedRecord } from './record.ts';
+import {
+  contextCovers,
+  contextOf,
+  emptyContext,
+  isLive,
+  type VersionedRecord,
+  withHistory,
+} from './record.ts';
 import { type FoundAttempt, findAttempt } from './request-memory.ts';
 import type {
   AppliedUpdate,
@@ -98,7 +106,8 @@ export function decideUpdate(
   // Any remaining plain versions are tombstones or have expired. A last-write-wins bucket must keep them, or the old value could
   // reappear.
   const versions = rules.bucket.conflictPolicy === 'last-write-wins' ? (local?.versions ?? []) : [];
-  const record = { clock: withDot(known, dot), versions, state: next };
+  const history = local?.history && (versions.length > 0 ? local.history : withoutVersions(local, writtenAt));
+  const record = withHistory({ clock: withDot(known, dot), versions, state: next }, history);
   const isRemoval = !grows && changes.length > 0 && changes.every(takesAway);
   return { kind: 'write', record, dot, context: contextOf(record), isRemoval };
 }

@@ -4,6 +4,7 @@
 
 import { assert } from '../assert.ts';
 import { deleteValue } from '../crdt/typed-state.ts';
+import { touchesHistory, withEntry } from '../history/add-entry.ts';
 import {
   coordinatingActor,
   counterOf,
@@ -38,7 +39,7 @@ import {
   versionOfRequest,
   withState,
 } from './record.ts';
-import { contextBytesMax, contextLength } from './record-codec.ts';
+import { contextBytesMax, contextLength, encodedLength } from './record-codec.ts';
 import { hasSeenRequest } from './request-memory.ts';
 import type { Causality, WriteDecision, WriteIntent, WriteRules } from './write-intent.ts';
 
@@ -108,13 +109,29 @@ export function decideWrite(
       seenAt: seen.writtenAt,
       nowMicros: rules.nowMicros,
     });
+  const written = withState(record, state);
   return {
     kind: 'write',
-    record: withState(record, state),
+    record: touchesHistory(local, intent, rules.bucket)
+      ? withWrite(local, written, { version, isDatedBack }, intent, rules)
+      : written,
     dot,
     context: contextAfterWrite(reported, dot, writtenAt),
     isRemoval: value === undefined && state !== undefined,
   };
+}
+
+function withWrite(
+  local: VersionedRecord | undefined,
+  written: VersionedRecord,
+  { version, isDatedBack }: { readonly version: Version; readonly isDatedBack: boolean },
+  { author, purges }: WriteIntent,
+  { bucket, nowMicros, first, tick, recordBytesMax = Number.POSITIVE_INFINITY }: WriteRules,
+): VersionedRecord {
+  const madeAt = isDatedBack ? tick(latestWrittenAt(emptyContext, local)) : version.writtenAt;
+  const write = { version, madeAt, author, purges, first, followsGap: hasLiveState(local, nowMicros) };
+  const limits = { bucket, nowMicros, roomBytes: recordBytesMax - encodedLength(written) };
+  return { ...written, history: withEntry(local ?? { versions: [] }, written.versions, write, limits) };
 }
 
 /**

@@ -155,6 +155,9 @@ function needOfWrite(
   }
   // The write must not replace a counter that it lacks, and only the replicas know which writes a compacted epoch covers.
   if (isBehind || (hasSiblings && seen !== reported)) return 'replicas';
+  // A purge must follow every entry, and a previous state must not come from one stale replica.
+  if (intent.returnsPrevious === true) return 'replicas';
+  if (intent.purges === true) return 'best-effort';
   // Timestamps can't order two backdated writes, so this replica must know about an earlier one.
   if (!hasSiblings && intent.keepsLater === true) return 'best-effort';
   const keepsExpiry =

@@ -41,7 +41,7 @@ export function reclaimSecondOf(bytes: Uint8Array): number | undefined {
 export function reclaimedRecord(record: VersionedRecord): VersionedRecord | undefined {
   const { clock, versions, state } = record;
   const reclaimed = withState(
-    { clock, versions: versions.map((version) => ({ ...version, value: undefined })) },
+    { ...record, versions: versions.map((version) => ({ ...version, value: undefined })) },
     state && reclaimState(state, clock),
   );
   const isWorthIt = state === undefined || encodedLength(record) - encodedLength(reclaimed) >= stateSavingMin;

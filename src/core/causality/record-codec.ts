@@ -30,6 +30,8 @@
  *
  *     64  varint start of a kept lifetime
  *     128 the key's last touch: its dot, varint written-at, varint start of its lifetime, varint expires-at plus 1, or 0
+ *
+ * It also adds 8 to the format of a record with a history. The history (core/history/history-codec.ts) comes last, up to the checksum.
  */
 
 import {
@@ -71,6 +73,8 @@ const format = 1;
 const closedFormat = 2;
 /** Added to the format number if the record has a CRDT state. */
 const withState = 2;
+/** Added to the format number if the record has a history. */
+const withHistory = 8;
 const crcLength = 4;
 export const requestIdLength = 16;
 export const expirySumLength = 4;
@@ -87,17 +91,22 @@ export const flagLastTouch = 128;
 const versionsMax = 100_000;
 
 export function encodeRecord(record: VersionedRecord, crc32: Crc32): Uint8Array {
-  const { clock, versions, state } = record;
+  const { clock, versions, state, history } = record;
   const openLength = clockLength(clock);
   const hasClosed = openLength === 0;
   const stateBytes = state === undefined ? nothing : encodedState(state, clock);
   const writer = new ByteWriter(lengthOf(record, openLength) + stateBytes.length);
-  writer.u8((hasClosed ? closedFormat : format) + (state === undefined ? 0 : withState));
+  writer.u8(
+    (hasClosed ? closedFormat : format) +
+      (state === undefined ? 0 : withState) +
+      (history === undefined ? 0 : withHistory),
+  );
   if (hasClosed) writeClosedClock(writer, clock);
   else writeClock(writer, clock);
   writer.varint(versions.length);
   for (const version of versions) writeVersion(writer, clock, version);
   if (state !== undefined) writer.raw(stateBytes);
+  if (history !== undefined) writer.raw(history);
   const body = writer.bytes.subarray(0, writer.length);
   writer.u32(crc32(body));
   return writer.bytes;
@@ -123,10 +132,12 @@ export function decodeRecord(bytes: Uint8Array, crc32?: Crc32): VersionedRecord 
     versions.push(version);
   }
   const state = hasState(bytes) ? decodeState(new StateReader(reader, clock)) : undefined;
+  const history = hasHistory(bytes) ? reader.view(reader.remaining) : undefined;
   if (reader.remaining !== 0) throw new MalformedError('trailing bytes after the last version');
   if (hasClosed && withoutClosed(versions, clock) !== versions)
     throw new MalformedError('version clock contains a compacted epoch');
-  return state === undefined ? { clock, versions } : { clock, versions, state };
+  const record = state === undefined ? { clock, versions } : { clock, versions, state };
+  return history === undefined ? record : { ...record, history };
 }
 
 function hasClosedClock(bytes: Uint8Array): boolean {
@@ -134,7 +145,16 @@ function hasClosedClock(bytes: Uint8Array): boolean {
 }
 
 export function hasState(bytes: Uint8Array): boolean {
-  return (bytes[0] as number) > withState;
+  return (bytes[0] as number) % withHistory > withState;
+}
+
+export function hasHistory(bytes: Uint8Array): boolean {
+  return (bytes[0] as number) > withHistory;
+}
+
+export function isRecordFormat(first: number): boolean {
+  const plain = first > withHistory ? first - withHistory : first;
+  return plain >= format && plain <= closedFormat + withState;
 }
 
 /** Verifies the checksum and decodes only the record's clock. */
@@ -149,9 +169,9 @@ export function encodedLength(record: VersionedRecord): number {
 }
 
 /** Returns the encoded length without the CRDT state. `openLength` is the result of `clockLength`. */
-function lengthOf({ clock, versions }: VersionedRecord, openLength: number): number {
+function lengthOf({ clock, versions, history }: VersionedRecord, openLength: number): number {
   const hasClosed = openLength === 0;
-  let length = 1 + crcLength + varintLength(versions.length);
+  let length = 1 + crcLength + varintLength(versions.length) + (history?.length ?? 0);
   length += hasClosed ? closedClockLength(clock) : openLength;
   for (const version of versions) {
     length += dotLength(clock, version.dot) + 1 + varintLength(version.clock.length);
@@ -197,9 +217,8 @@ function encodedState(state: TypedState, clock: VectorClock): Uint8Array {
 function openChecked(bytes: Uint8Array, crc32: Crc32 | undefined): ByteReader {
   const bodyLength = bytes.length - crcLength;
   if (bodyLength < 3) throw new MalformedError('truncated');
-  const newest = closedFormat + withState;
-  if ((bytes[0] as number) < format || (bytes[0] as number) > newest)
-    throw new MalformedError(`record format ${bytes[0]} (this version reads ${format} to ${newest})`);
+  if (!isRecordFormat(bytes[0] as number))
+    throw new MalformedError(`record format ${bytes[0]} (this version reads 1 to 4, and 9 to 12)`);
   if (
     crc32 !== undefined &&
     crc32(bytes.subarray(0, bodyLength)) >>> 0 !== new ByteReader(bytes, bodyLength).u32()

@@ -15,6 +15,8 @@ import {
   flagRequestId,
   flagTouch,
   flagTouchId,
+  hasState,
+  isRecordFormat,
   requestIdLength,
 } from './record-codec.ts';
 
@@ -60,7 +62,7 @@ function laterDeath(death: Death, other: Death): Death {
 export function deathOfEncoded(bytes: Uint8Array): Death | undefined {
   const reader = new ByteReader(bytes);
   const format = reader.u8();
-  if (format < 1 || format > recordFormatMax) return undefined;
+  if (!isRecordFormat(format)) return undefined;
   // A vector clock with compacted entries can't be skipped, because parsing the versions requires the decoded clock.
   const clock = format % 2 === 0 ? readClosedClock(reader) : undefined;
   for (let left = clock === undefined ? reader.varint() : 0; left > 0; left--) {
@@ -95,7 +97,7 @@ export function deathOfEncoded(bytes: Uint8Array): Death | undefined {
     if (!isDeletion) reader.skip(reader.varint());
     death = laterDeath(death, deathOfVersion(writtenAt, isDeletion ? undefined : expiresAt));
   }
-  const ofState = format > formatsWithoutState ? deathOfEncodedState(reader) : noVersions;
+  const ofState = hasState(bytes) ? deathOfEncodedState(reader) : noVersions;
   return ofState && laterDeath(ofState, death);
 }
 
@@ -104,7 +106,3 @@ function skipDot(reader: ByteReader, compacted: VectorClock | undefined): void {
   if (compacted?.[actor]?.counter === allWrites) reader.varint();
   reader.varint();
 }
-
-/** These constants match the frozen format in record-codec.ts. */
-const formatsWithoutState = 2;
-const recordFormatMax = 4;

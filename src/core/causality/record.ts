@@ -17,6 +17,7 @@
 
 import { equalBytes, mapKeyOf } from '../bytes.ts';
 import { isLiveState, lifetimesOf, mergeStates, type TypedState } from '../crdt/typed-state.ts';
+import { mergeHistories } from '../history/merge-history.ts';
 import type { ConflictPolicy } from '../layout/bucket.ts';
 import { findSorted } from '../sorted-search.ts';
 import {
@@ -85,6 +86,8 @@ export interface VersionedRecord {
   readonly versions: readonly Version[];
   /** The key's CRDT state. A record has both a state and versions only if they were written concurrently. */
   readonly state?: TypedState | undefined;
+  /** The encoded history of the key. See `core/history`. */
+  readonly history?: Uint8Array | undefined;
 }
 
 /** Merges two records, reusing an argument if it already equals the result. */
@@ -101,9 +104,17 @@ export function mergeRecords(
   // Fast path: most records have no CRDT state.
   const hasState = a.state !== undefined || b.state !== undefined;
   const state = hasState ? mergeStates(a.state, b.state, { a: a.clock, b: b.clock }) : undefined;
-  if (clock === a.clock && state === a.state && sameVersions(versions, a.versions)) return a;
-  if (sameClock(clock, b.clock) && state === b.state && sameVersions(versions, b.versions)) return b;
-  return withState({ clock, versions: withoutClosed(versions, clock) }, state);
+  const history = mergeHistories(a, b, versions);
+  if (clock === a.clock && state === a.state && history === a.history && sameVersions(versions, a.versions))
+    return a;
+  if (
+    sameClock(clock, b.clock) &&
+    state === b.state &&
+    history === b.history &&
+    sameVersions(versions, b.versions)
+  )
+    return b;
+  return withHistory(withState({ clock, versions: withoutClosed(versions, clock) }, state), history);
 }
 
 export function lastTouchOf(record: VersionedRecord | undefined): LastTouch | undefined {
@@ -138,13 +149,18 @@ function withLastTouch(versions: readonly Version[], last: LastTouch | undefined
  */
 function isSuccessor(next: VersionedRecord, record: VersionedRecord): boolean {
   if (next.versions.length !== 1 || next.state !== undefined || record.state !== undefined) return false;
-  if (lastTouchOf(record) !== undefined) return false;
+  if (lastTouchOf(record) !== undefined || (next.history ?? record.history) !== undefined) return false;
   return !covers(record.clock, (next.versions[0] as Version).dot) && descends(next.clock, record.clock);
 }
 
 /** Omits an undefined `state`, so that all plain records have the same V8 shape. */
 export function withState(record: VersionedRecord, state: TypedState | undefined): VersionedRecord {
   return state === undefined ? record : { ...record, state };
+}
+
+/** Like `withState`. */
+export function withHistory(record: VersionedRecord, history: Uint8Array | undefined): VersionedRecord {
+  return history === record.history ? record : { ...record, history };
 }
 
 /** Returns the record with `version` added and the `superseded` versions removed. */

@@ -61,6 +61,7 @@ export function decideRestamp(
     // The request history already has the first version.
     requests: undefined,
     attempt: undefined,
+    first,
     // The lowest timestamp that wins leaves the most room for writes that began in the meantime.
     tick: (after) => Math.min(after + 1, timeMicrosMax),
   });

@@ -2,6 +2,8 @@
 
 import type { Change, Fields } from '../crdt/fields.ts';
 import type { TypedState, Update } from '../crdt/typed-state.ts';
+import type { Authorship } from '../history/add-entry.ts';
+import type { HistorySettings } from '../history/history-limits.ts';
 import type { BlindWrite, Bucket } from '../layout/bucket.ts';
 import type { Dot, OwnReplica, VectorClock } from './clocks.ts';
 import type { CausalContext, Version, VersionedRecord } from './record.ts';
@@ -21,7 +23,7 @@ export type Expiry =
   | { readonly kind: 'keep'; readonly micros?: number | undefined };
 
 /** A put or delete. */
-export interface WriteIntent {
+export interface WriteIntent extends Authorship {
   readonly kind: 'write';
   /** The encoded value, or undefined for a delete. */
   readonly value: Uint8Array | undefined;
@@ -38,6 +40,8 @@ export interface WriteIntent {
   readonly keepsLater?: boolean;
   /** The upper bound on the version's timestamp. See `start-window.ts`. */
   readonly startByMicros?: number | undefined;
+  /** True if the response includes the state that the write replaces. */
+  readonly returnsPrevious?: boolean | undefined;
 }
 
 /** One update in a batched record write. */
@@ -91,7 +95,11 @@ export type WriteDecision =
     };
 
 export interface WriteRules {
-  readonly bucket: Pick<Bucket, 'conflictPolicy' | 'siblingsMax'>;
+  readonly bucket: Pick<Bucket, 'conflictPolicy' | 'siblingsMax'> & HistorySettings;
+  /** A history gets only the room that this limit leaves. */
+  readonly recordBytesMax?: number;
+  /** The dot of the write's first version, if this is its second. See restamped-write.ts. */
+  readonly first?: Dot;
   readonly own: OwnReplica;
   readonly nowMicros: number;
   /** True if no majority backs `nowMicros`. See `ClusterTime`. */
@@ -153,7 +161,7 @@ export interface TouchIntent extends Pick<WriteIntent, 'requestId' | 'startByMic
 }
 
 /** `changes` create the saved CRDT, and `versions` are the saved siblings. At most one of the two lists has entries. */
-export interface RewindIntent extends Omit<UpdateIntent, 'kind' | 'others'> {
+export interface RewindIntent extends Omit<UpdateIntent, 'kind' | 'others'>, Pick<Authorship, 'author'> {
   readonly kind: 'rewind';
   readonly context: CausalContext;
   readonly versions: readonly Pick<Version, 'value' | 'expiresAt'>[];

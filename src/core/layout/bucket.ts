@@ -30,4 +30,8 @@ export interface Bucket {
   readonly siblingsMax: number;
   readonly ttlMs: number | undefined;
   readonly valueBytesMax: number;
+  readonly history?: number | undefined;
+  readonly historyMs?: number | undefined;
+  /** The cluster's time from which the history is complete, if the settings have changed. Kindred assigns it (`sinceAfter`). */
+  readonly historySince?: number | undefined;
 }

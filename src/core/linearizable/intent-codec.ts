@@ -4,8 +4,8 @@
  *     lease:   varint revision, varint length, the record key of the lease
  *     intent:  varint attempt ID, slot, base, started-at, restarts
  *              varint version number
- *              u8 flags                      1 staged, 2 value, 4 expiry, 8 lease
- *              [varint written-at], [varint length, the value], [varint expires-at], [lease]
+ *              u8 flags                      1 staged, 2 value, 4 expiry, 8 lease, and from storage format 16 on, 16 history
+ *              [varint written-at], [varint length, the value], [varint expires-at], [lease], [varint length, the history]
  *
  * The functions that read throw MalformedError, and their results alias the reader's bytes.
  */
@@ -17,7 +17,8 @@ const flagStaged = 1;
 const flagValue = 2;
 const flagExpiry = 4;
 const flagLease = 8;
-const flagsMax = 15;
+const flagHistory = 16;
+const flagsMax = 31;
 
 export function writeLease(sink: ByteSink, { revision, recordKey }: Lease): void {
   sink.varint(revision);
@@ -31,17 +32,19 @@ export function readLease(reader: ByteReader): Lease {
 export function writeIntent(sink: ByteSink, { attempt, stamp, staged }: Intent): void {
   const { id, slot, base, startedAt, restarts } = attempt;
   for (const number of [id, slot, base, startedAt, restarts, stamp]) sink.varint(number);
-  const { writtenAt, value, expiresAt, lease } = staged ?? {};
+  const { writtenAt, value, expiresAt, lease, history } = staged ?? {};
   sink.u8(
     (staged === undefined ? 0 : flagStaged) |
       (value === undefined ? 0 : flagValue) |
       (expiresAt === undefined ? 0 : flagExpiry) |
-      (lease === undefined ? 0 : flagLease),
+      (lease === undefined ? 0 : flagLease) |
+      (history === undefined ? 0 : flagHistory),
   );
   if (writtenAt !== undefined) sink.varint(writtenAt);
   if (value !== undefined) writeSized(sink, value);
   if (expiresAt !== undefined) sink.varint(expiresAt);
   if (lease !== undefined) writeLease(sink, lease);
+  if (history !== undefined) writeSized(sink, history);
 }
 
 export function readIntent(reader: ByteReader): Intent {
@@ -62,6 +65,7 @@ export function readIntent(reader: ByteReader): Intent {
     value: flags & flagValue ? readSized(reader) : undefined,
     expiresAt: flags & flagExpiry ? reader.varint() : undefined,
     lease: flags & flagLease ? readLease(reader) : undefined,
+    ...(flags & flagHistory ? { history: readSized(reader) } : undefined),
   };
   return { attempt, stamp, staged };
 }

@@ -49,6 +49,11 @@ export function encodeContent(content: KeyContent): Uint8Array {
   return writer.bytes;
 }
 
+/** Returns the opaque value as a view of `bytes`, or `undefined` for a set of fields. */
+export function plainValueOf(bytes: Uint8Array): Uint8Array | undefined {
+  return bytes[0] === plain ? bytes.subarray(1) : undefined;
+}
+
 /** The result aliases `bytes`. Throws MalformedError. */
 export function decodeContent(bytes: Uint8Array): KeyContent {
   if (bytes[0] === plain) return { kind: 'plain', value: bytes.subarray(1) };

@@ -15,6 +15,8 @@
  *
  * Format 6 is used only for a record with a lease or an intent, and must never change either. It adds the flags 4 (lease), 8 (intent)
  * and 16 (the staged value expires). The lease and the intent follow the requests. See intent-codec.ts.
+ *
+ * Storage format 16 adds the flag 32 to both formats. The value then follows a varint length and the history (core/history).
  */
 
 import {
@@ -27,7 +29,7 @@ import {
   varintLength,
 } from '../binary.ts';
 import { readRequests, writeRequests } from './applied-requests.ts';
-import { readIntent, readLease, writeIntent, writeLease } from './intent-codec.ts';
+import { readIntent, readLease, readSized, writeIntent, writeLease, writeSized } from './intent-codec.ts';
 import { dependsOnOtherKey, type LinearizableRecord } from './linearizable-record.ts';
 
 const plainFormat = 5;
@@ -37,6 +39,7 @@ const flagExpiry = 2;
 const flagLease = 4;
 const flagIntent = 8;
 const flagStagedExpiry = 16;
+const flagHistory = 32;
 const plainFlagsMax = 3;
 const dependentFlagsMax = 31;
 const crcLength = 4;
@@ -45,12 +48,13 @@ const fixedLength = 1 + 8 + 8 + 1 + 1;
 
 /** `record` must not be the state of an absent key, which is never stored. */
 export function encodeLinearizableRecord(record: LinearizableRecord, crc32: Crc32): Uint8Array {
-  const { stamp, revision, writtenAt, expiresAt, forgotten, requests, value } = record;
+  const { stamp, revision, writtenAt, expiresAt, forgotten, requests, value, history } = record;
   const times = varintLength(writtenAt) + (expiresAt === undefined ? 0 : varintLength(expiresAt));
   const variable = times + varintLength(forgotten) + requests.length + (value?.length ?? 0);
   const isDependent = dependsOnOtherKey(record);
   const dependencies = isDependent ? writeDependencies(new ByteMeter(), record).length : 0;
-  const writer = new ByteWriter(fixedLength + variable + dependencies + crcLength);
+  const historyLength = history === undefined ? 0 : varintLength(history.length) + history.length;
+  const writer = new ByteWriter(fixedLength + variable + dependencies + historyLength + crcLength);
   writer.u8(isDependent ? dependentFormat : plainFormat);
   writer.u8(flagsOf(record));
   writer.u64(stamp);
@@ -60,13 +64,15 @@ export function encodeLinearizableRecord(record: LinearizableRecord, crc32: Crc3
   writer.varint(forgotten);
   writeRequests(writer, requests);
   if (isDependent) writeDependencies(writer, record);
+  if (history !== undefined) writeSized(writer, history);
   if (value !== undefined) writer.raw(value);
   writer.u32(crc32(writer.bytes.subarray(0, writer.length)));
   return writer.bytes;
 }
 
-function flagsOf({ value, expiresAt, lease, intent }: LinearizableRecord): number {
+function flagsOf({ value, expiresAt, lease, intent, history }: LinearizableRecord): number {
   return (
+    (history === undefined ? 0 : flagHistory) |
     (value === undefined ? flagDeletion : 0) |
     (expiresAt === undefined ? 0 : flagExpiry) |
     (lease === undefined ? 0 : flagLease) |
@@ -90,6 +96,10 @@ export function isDependentRecord(bytes: Uint8Array): boolean {
   return bytes[0] === dependentFormat;
 }
 
+export function hasLinearizableHistory(bytes: Uint8Array): boolean {
+  return ((bytes[1] as number) & flagHistory) !== 0;
+}
+
 /**
  * Returns true if the record can eventually be collected, because it is a tombstone or has an expiration time or a lease. A store
  * tracks the age of only these records.
@@ -106,7 +116,8 @@ export function decodeLinearizableRecord(bytes: Uint8Array, crc32?: Crc32): Line
   const reader = openRecord(bytes, crc32);
   const flags = reader.u8();
   const isDependent = isDependentRecord(bytes);
-  if (flags > dependentFlagsMax || isDependent !== flags > plainFlagsMax)
+  const others = flags & ~flagHistory;
+  if (others > dependentFlagsMax || isDependent !== others > plainFlagsMax)
     throw new MalformedError(`invalid record flags ${flags}`);
   const stamp = reader.u53();
   const revision = reader.u53();
@@ -116,12 +127,14 @@ export function decodeLinearizableRecord(bytes: Uint8Array, crc32?: Crc32): Line
   const requests = readRequests(reader);
   const lease = flags & flagLease ? readLease(reader) : undefined;
   const intent = flags & flagIntent ? readIntent(reader) : undefined;
+  const history = flags & flagHistory ? readSized(reader) : undefined;
   const rest = reader.view(reader.remaining);
   const isDeletion = (flags & flagDeletion) !== 0;
   if (isDeletion && rest.length > 0) throw new MalformedError('tombstone has a value');
   if (revision > stamp || stamp === 0) throw new MalformedError('invalid revision or version number');
   const value = isDeletion ? undefined : rest;
-  const record = { stamp, revision, writtenAt, expiresAt, requests, forgotten, value };
+  const plain = { stamp, revision, writtenAt, expiresAt, requests, forgotten, value };
+  const record = history === undefined ? plain : { ...plain, history };
   return isDependent ? { ...record, lease, intent } : record;
 }
 

@@ -30,6 +30,8 @@ export interface LinearizableRecord {
   readonly lease?: Lease | undefined;
   /** Set while a transaction has locked the key. The other fields then describe the state before that transaction. */
   readonly intent?: Intent | undefined;
+  /** The encoded history of the key. See `record-history.ts`. */
+  readonly history?: Uint8Array | undefined;
 }
 
 /** See `linearizable/core/lease.ts`. */
@@ -51,7 +53,7 @@ export interface Attempt {
   readonly restarts: number;
 }
 
-export type StagedValue = Pick<LinearizableRecord, 'value' | 'writtenAt' | 'expiresAt' | 'lease'>;
+export type StagedValue = Pick<LinearizableRecord, 'value' | 'writtenAt' | 'expiresAt' | 'lease' | 'history'>;
 
 /** See `linearizable/core/intent.ts`. */
 export interface Intent {

@@ -1,7 +1,7 @@
 /** Computes the value that a put or an update gives a linearizable key. Single writes and transactions share these rules. */
 
 import { bytesInPlaceMax } from '../../core/causality/record-growth.ts';
-import { grouped, invalid, OperationError } from '../../core/failure.ts';
+import { grouped, invalid, notUpgraded, OperationError } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import {
   type ContentChange,
@@ -10,6 +10,7 @@ import {
   updateContent,
 } from '../../core/linearizable/key-content.ts';
 import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
+import type { Recording } from '../../core/linearizable/record-history.ts';
 import type { TotalRejection } from '../../core/linearizable/running-totals.ts';
 import { shownRecord } from '../../core/linearizable/shown-record.ts';
 import type { ChangedValue } from '../../linearizable/core/key-request.ts';
@@ -20,6 +21,29 @@ import { expiresAt } from './linearizable-options.ts';
 
 /** The reason why a running total didn't change its counter. */
 export type UncountedTotal = TotalRejection['kind'] | 'counted-before';
+
+/** Describes a put or delete for the key's history. `author` is called only if the bucket keeps one. */
+export function recordingOf(
+  bucket: Bucket,
+  { limits }: OperationDependencies,
+  author: () => Uint8Array,
+  purges?: boolean,
+  imported?: Uint8Array,
+): Recording {
+  const { recordBytesMax } = limits;
+  return {
+    bucket,
+    recordBytesMax,
+    author: bucket.history === undefined ? undefined : author(),
+    purges,
+    imported,
+  };
+}
+
+/** A purge leaves a floor in the record, which the previous release can't read. Throws OperationError. */
+export function requirePurgeSupport({ history }: Bucket, { version }: OperationDependencies): void {
+  if (history === undefined && version?.isUpgraded === false) throw notUpgraded('purge');
+}
 
 /** Returns an error if `content` may not replace the key's value. */
 export function putRejection(
@@ -66,13 +90,14 @@ export function putValue(
   request: PutExpiry,
   bucket: Bucket,
   nowMicros: number,
+  recording?: Recording,
 ): ChangedValue {
   const asked = effectiveExpiry(request, bucket);
   const inherits = asked.inheritsExpiry === true && state.value !== undefined;
   const expiry: WireExpiry = inherits ? { $case: 'keepExpiry', value: true } : asked.expiry;
   // An attached value expires with its lease, so keeping the expiry keeps the attachment.
   const lease = expiry?.$case === 'keepExpiry' ? state.lease : undefined;
-  return { value: content, expiresAt: expiresAt(expiry, bucket, state, nowMicros), lease };
+  return { value: content, expiresAt: expiresAt(expiry, bucket, state, nowMicros), lease, recording };
 }
 
 export function updatedValue(

@@ -1,4 +1,5 @@
 import { invalid, OperationError } from '../../core/failure.ts';
+import { touchTime } from '../../core/linearizable/expiry.ts';
 import { encodeContent } from '../../core/linearizable/key-content.ts';
 import {
   contextOfRevision,
@@ -9,13 +10,14 @@ import { shownRecord } from '../../core/linearizable/shown-record.ts';
 import type {
   DeleteRequest,
   DeleteResponse,
+  GetResponse,
   PutRequest,
   PutResponse,
   TouchRequest,
   TouchResponse,
 } from '../../gen/kindred/v1/kv.ts';
 import { ConsistencyLevel, type Value, type WriteReport } from '../../gen/kindred/v1/types.ts';
-import type { ChangedValue } from '../../linearizable/core/key-request.ts';
+import type { ChangedValue, KeyRequest } from '../../linearizable/core/key-request.ts';
 import type { KeyReport, KeyResult } from '../../linearizable/key-operation.ts';
 import { requestSumOf } from '../expiry-sum.ts';
 import { checkWaiterId } from '../locks/lock-leader.ts';
@@ -23,11 +25,14 @@ import type { NamedKey } from '../named-key.ts';
 import { hasRequestId, type OperationRun } from '../operation.ts';
 import { expiryFromNow } from '../request-time.ts';
 import { encodeValue } from '../stored-value.ts';
+import { existedIn } from '../write-response.ts';
+import { FoundState } from './found-state.ts';
 import {
   blindPutRejection,
   deleteRejection,
   putRejection,
   putValue,
+  recordingOf,
   rewriteRejection,
 } from './key-changes.ts';
 import { bodySum, expiresAt, type WriteChoices, writeChoices } from './linearizable-options.ts';
@@ -52,11 +57,15 @@ export async function putLinearizable(
   );
   const choices = writeChoices(request, key, { tokens: node.tokens, isRetry: how.isRetry, body, otherBody });
   const content = encodeContent({ kind: 'plain', value: encoded });
+  const recording = recordingOf(key.bucket, node, () => run.author, false, run.importedHistory);
   let error: OperationError | undefined;
-  const change = (state: LinearizableRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
+  const found = new FoundState(key, node, request.returnPrevious);
+  const change: KeyRequest['change'] = (state, stamp, nowMicros, leaseExpiresAt) => {
     error = putRejection(state, content, key.bucket, node);
     if (choices.condition === undefined) error ??= blindPutRejection(state, request, key.bucket);
-    return error === undefined ? putValue(state, content, request, key.bucket, nowMicros) : undefined;
+    if (error !== undefined) return undefined;
+    found.note(state, stamp, nowMicros, leaseExpiresAt);
+    return putValue(state, content, request, key.bucket, nowMicros, recording);
   };
   const { condition, mark, isRetry, mayBeLate, mayBeRetry } = choices;
   const operation = run.keyOperation(key, { condition, change, mark, isRetry, mayBeLate, mayBeRetry });
@@ -68,7 +77,7 @@ export async function putLinearizable(
   if (result.kind === 'forwarded') return run.forwarded(result);
   node.metrics.valueBytes.observe(value.data.length);
   if (error !== undefined && result.kind === 'unchanged') throw error;
-  return writeResponse(result, choices, request.returnCurrent === true, key, run);
+  return writeResponse(result, { from: choices.from, found }, request.returnCurrent === true, key, run);
 }
 
 export async function deleteLinearizable(
@@ -80,18 +89,30 @@ export async function deleteLinearizable(
   if (showsValue(request)) run.requireRead();
   const body = bodySum('delete');
   const choices = writeChoices(request, key, { tokens: node.tokens, isRetry: how.isRetry, body });
+  const recording = recordingOf(key.bucket, node, () => run.author, request.purge, run.importedHistory);
   let error: OperationError | undefined;
-  const change = (state: LinearizableRecord): ChangedValue | undefined => {
+  const found = new FoundState(key, node, request.returnPrevious);
+  const change: KeyRequest['change'] = (state, ...write) => {
     error = deleteRejection(state, node);
+    if (error !== undefined) return undefined;
+    found.note(state, ...write);
     // An import deletes only absent keys, and a tombstone must keep showing that its value has expired.
     const expiredAt = node.isTransfer === true ? state.expiresAt : undefined;
-    return error === undefined ? { value: undefined, expiresAt: expiredAt } : undefined;
+    return { value: undefined, expiresAt: expiredAt, recording };
   };
   const operation = run.keyOperation(key, { ...choices, change });
   const result = await (node.lockQueues?.release(operation) ?? node.keyOperations.execute(operation));
   if (result.kind === 'forwarded') return run.forwarded(result);
   if (error !== undefined && result.kind === 'unchanged') throw error;
-  return writeResponse(result, choices, request.returnCurrent === true, key, run);
+  const response = writeResponse(
+    result,
+    { from: choices.from, found },
+    request.returnCurrent === true,
+    key,
+    run,
+  );
+  if (result.kind === 'unchanged') return { ...response, existed: result.state.value !== undefined };
+  return { ...response, existed: result.isReplayed ? existedIn(response.previous) : found.existed };
 }
 
 /**
@@ -113,12 +134,20 @@ export async function touchLinearizable(
   // absent), but that condition must not apply to a touch.
   const condition = choices.from === 'context' ? choices.condition : ({ kind: 'present' } as const);
   let error: OperationError | undefined;
+  let touched: LinearizableRecord | undefined;
+  const currentOf = (state: LinearizableRecord | undefined): GetResponse | undefined =>
+    request.returnValue === true && state !== undefined
+      ? stateResponse(state, undefined, false, key, node)
+      : undefined;
   const change = (state: LinearizableRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
     const { value } = state;
     if (value === undefined || state.lease !== undefined) return undefined;
     error = rewriteRejection(state, value, node);
     if (error !== undefined) return undefined;
-    return { value, expiresAt: expiresAt(expiry, key.bucket, state, nowMicros), keepsRevision: true };
+    const end = expiresAt(expiry, key.bucket, state, nowMicros);
+    if (request.returnValue === true)
+      touched = { ...state, writtenAt: touchTime(state, nowMicros), expiresAt: end };
+    return { value, expiresAt: end, keepsRevision: true };
   };
   const operation = run.keyOperation(key, { ...choices, condition, change });
   if (how.caller.kind === 'client' && condition?.kind === 'revision')
@@ -135,7 +164,7 @@ export async function touchLinearizable(
       );
     if (state.value !== undefined) throw rejection('conflict', state);
     const seen = tokens.encode(contextOfRevision(state.revision), key.recordKey);
-    return { applied: false, context: seen, report: undefined };
+    return { applied: false, context: seen, report: undefined, current: currentOf(state) };
   }
   const { revision, isReplayed, report } = result;
   if (isReplayed) metrics.replayedWrites.add();
@@ -143,6 +172,7 @@ export async function touchLinearizable(
     applied: true,
     context: tokens.encode(contextOfRevision(revision), key.recordKey),
     report: reportMessage(report, isReplayed),
+    current: currentOf(result.state ?? touched),
   };
 }
 
@@ -157,7 +187,7 @@ function showsValue({ condition, returnCurrent }: PutRequest | DeleteRequest): b
  */
 function writeResponse(
   result: Exclude<KeyResult, { readonly kind: 'forwarded' }>,
-  { from }: WriteChoices,
+  { from, found }: Pick<WriteChoices, 'from'> & { readonly found: FoundState },
   returnCurrent: boolean,
   key: NamedKey,
   { node }: Pick<OperationRun<'put'>, 'node'>,
@@ -173,6 +203,7 @@ function writeResponse(
       report: reportMessage(report, isReplayed),
       versionsHeld: isReplayed ? 0 : 1,
       revision,
+      previous: found.previous(result),
     };
   }
   const { state, report } = result;

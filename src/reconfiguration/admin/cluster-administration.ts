@@ -258,7 +258,7 @@ export class ClusterAdministration {
 
   updateBucket(name: string, settings: BucketSettings): Promise<DecidedMap | Rejection> {
     return this.#changeMap((map) => {
-      const changed = changeBucket(map, name, settings);
+      const changed = changeBucket(map, name, settings, this.#nowMicros());
       if (changed.kind !== 'changed') return changed;
       const movesKeys = !hasSameOwners(
         { present: targetOf(map), change: undefined },

@@ -11,6 +11,7 @@ import {
   targetOf,
 } from '../../core/cluster-map/cluster-map.ts';
 import { grouped } from '../../core/failure.ts';
+import { sinceAfter } from '../../core/history/history-limits.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { machineCount } from '../../core/layout/machines.ts';
 import { classForNewBucket, lastClassOf } from '../../core/layout/region-classes.ts';
@@ -32,7 +33,7 @@ export type BucketChange =
   | { readonly kind: 'unchanged' }
   | Rejection;
 
-export type BucketSettings = Partial<Omit<Bucket, 'name' | 'conflictPolicy' | 'ownerClass'>>;
+export type BucketSettings = Partial<Omit<Bucket, 'name' | 'conflictPolicy' | 'ownerClass' | 'historySince'>>;
 
 /** The maximum number of buckets, including `default`. */
 const bucketsMax = 1_000;
@@ -90,12 +91,19 @@ export function hasBucket(map: ClusterMap, bucket: Bucket): boolean {
   return map.present.buckets.some((each) => each.name === bucket.name && textOf(each) === textOf(bucket));
 }
 
-export function changeBucket(map: ClusterMap, name: string, wanted: BucketSettings): BucketChange {
-  const { replication: _, copies: __, leaderRegion: ___, ...settings } = wanted;
+export function changeBucket(
+  map: ClusterMap,
+  name: string,
+  wanted: BucketSettings,
+  nowMicros: number,
+): BucketChange {
+  const { replication: _, copies: __, leaderRegion: ___, ...named } = wanted;
   const { present, change } = map;
   const next = targetOf(map);
   const bucket = next.buckets.find((each) => each.name === name);
   if (bucket === undefined) return rejected('request', `bucket ${name} does not exist`);
+  const historySince = sinceAfter(bucket, { ...bucket, ...named }, nowMicros);
+  const settings = historySince === bucket.historySince ? named : { ...named, historySince };
   const withSettings = (buckets: readonly Bucket[]): readonly Bucket[] =>
     buckets.map((each) => (each.name === name ? { ...each, ...settings } : each));
   const placed = hasRegions(map) ? placedInRegions(bucket, wanted) : placedByFactor(bucket, wanted);

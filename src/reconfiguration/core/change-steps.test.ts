@@ -122,29 +122,29 @@ test('adds a bucket to both arrangements, except in the joint phase', () => {
 });
 
 test('bucket settings apply immediately, but a new replication factor goes through all phases', () => {
-  const changed = changeBucket(settled, 'default', { ttlMs: 5 });
+  const changed = changeBucket(settled, 'default', { ttlMs: 5 }, 0);
   expect(changed).toMatchObject({ map: { present: { buckets: [{ ttlMs: 5 }] }, change: undefined } });
-  expect(changeBucket(settled, 'carts', {})).toMatchObject({ reason: 'bucket carts does not exist' });
-  expect(changeBucket(settled, 'default', { replication: 3 })).toMatchObject({
+  expect(changeBucket(settled, 'carts', {}, 0)).toMatchObject({ reason: 'bucket carts does not exist' });
+  expect(changeBucket(settled, 'default', { replication: 3 }, 0)).toMatchObject({
     cause: 'state',
     reason: 'a replication factor of 3 requires at least 3 members, but the cluster has 2; add members first',
   });
 
-  const begun = mapOf(changeBucket(settled, 'default', { ttlMs: 5, replication: 1 }));
+  const begun = mapOf(changeBucket(settled, 'default', { ttlMs: 5, replication: 1 }, 0));
   expect([begun.present.buckets, begun.change?.step, begun.change?.other.buckets]).toEqual([
     [{ ...bucket, ttlMs: 5 }],
     'copy',
     [{ ...bucket, ttlMs: 5, replication: 1 }],
   ]);
-  expect(changeBucket(begun, 'default', { ttlMs: 5, replication: 1 })).toEqual({ kind: 'unchanged' });
+  expect(changeBucket(begun, 'default', { ttlMs: 5, replication: 1 }, 0)).toEqual({ kind: 'unchanged' });
   // Other settings don't affect the change in progress.
-  const later = mapOf(changeBucket(begun, 'default', { ttlMs: 6 }));
+  const later = mapOf(changeBucket(begun, 'default', { ttlMs: 6 }, 0));
   expect([later.present, later.change?.other].map((each) => each?.buckets[0]?.replication)).toEqual([2, 1]);
-  expect(changeBucket(begun, 'default', { replication: 2 })).toMatchObject({
+  expect(changeBucket(begun, 'default', { replication: 2 }, 0)).toMatchObject({
     reason: expect.stringContaining('abort that'),
   });
   const switched = after(begun) as ClusterMap;
-  expect(changeBucket(switched, 'default', { replication: 2 })).toMatchObject({ cause: 'state' });
+  expect(changeBucket(switched, 'default', { replication: 2 }, 0)).toMatchObject({ cause: 'state' });
   const done = after(after(switched) as ClusterMap) as ClusterMap;
   // The default replication factor follows the "default" bucket.
   expect([done.present.buckets[0]?.replication, done.replication, done.change]).toEqual([1, 1, undefined]);

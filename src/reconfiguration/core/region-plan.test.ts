@@ -276,7 +276,7 @@ describe('buckets', () => {
     ['locks', { copies: both, leaderRegion: 'us' }, '3 eu=3,us=3@us'],
     ['locks', { copies: { eu: 2, us: 3 } }, '3 eu=2,us=3@eu'],
   ])('changes %s with %j', (name, settings, place) => {
-    expect(placesIn(finished(changed(changeBucket(alone, name, settings))).present)[name]).toBe(place);
+    expect(placesIn(finished(changed(changeBucket(alone, name, settings, 0))).present)[name]).toBe(place);
   });
 
   test.each<[string, string, BucketSettings]>([
@@ -285,7 +285,7 @@ describe('buckets', () => {
     ['no copies in its leader region', 'locks', { leaderRegion: 'us' }],
     ['unchanged', 'carts', { copies: both }],
   ])('rejects a change: %s', (reason, name, settings) => {
-    expect(() => changed(changeBucket(alone, name, settings))).toThrow(reason);
+    expect(() => changed(changeBucket(alone, name, settings, 0))).toThrow(reason);
   });
 });
 

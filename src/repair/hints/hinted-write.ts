@@ -89,7 +89,7 @@ export class HintedWriter {
         tick: (after) => clock.tick(after),
         isUpgraded: identity.isUpgraded,
         peers: 'unreachable',
-        membersMax: this.#options.membersMax,
+        ...this.#options,
       });
       if (decision.kind === 'rejected') return { kind: 'rejected', why: decision.why, record: local };
       const bytes = encodeRecord(decision.record, crc32);

@@ -9,6 +9,7 @@ import type { Actor, HybridClock } from '../../core/causality/clocks.ts';
 import { decodeRecord, decodeRecordClock } from '../../core/causality/record-codec.ts';
 import { deathOfEncoded } from '../../core/causality/record-death.ts';
 import { isSettled as isActorSettled } from '../../core/cluster-map/settled-stores.ts';
+import { hasRecentEntries } from '../../core/history/history-limits.ts';
 import { type NodeId, type PartitionId, storeOf } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { stableClassOf } from '../../core/layout/owner-class.ts';
@@ -20,6 +21,7 @@ import {
   isLinearizableRecord,
   mayGo,
 } from '../../core/linearizable/linearizable-record-codec.ts';
+import { historyOfEncoded } from '../../core/linearizable/shown-record.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { nameOf } from '../../env/key-name.ts';
 import { digest64 } from '../../env/xxhash.ts';
@@ -158,7 +160,7 @@ export class TombstonePolicy {
     if (this.#areOwnersChanging) return false;
     const death = deathOfEncoded(record);
     const rules = this.#rules();
-    if (death === undefined || !isAged(death, rules)) return false;
+    if (death === undefined || !isAged(death, rules) || this.#keepsHistory(recordKey, record)) return false;
     const place = this.#place(recordKey);
     return place !== undefined && isSettled(death, this.#times(place, digest64(record)), rules);
   }
@@ -168,7 +170,8 @@ export class TombstonePolicy {
     if (this.#areOwnersChanging) return false;
     const death = deathOfEncoded(record);
     const rules = this.#rules();
-    if (death === undefined || !isAged(death, rules)) return false;
+    if (death === undefined || !isAged(death, rules) || this.#keepsHistory(place.recordKey, record))
+      return false;
     return (
       isCollectable(death, this.#times(place, digest64(record)), rules) &&
       !this.#isKnownElsewhere(place, record)
@@ -180,7 +183,7 @@ export class TombstonePolicy {
    * long enough, and this node must be able to detect a rollback of their stores (see repair/core/store-fence.ts).
    */
   isForgettable(place: CheckedPlace, record: Uint8Array): boolean {
-    if (this.#areOwnersChanging) return false;
+    if (this.#areOwnersChanging || this.#keepsHistory(place.recordKey, record)) return false;
     const { arrivedAtMs, deletableBeforeMs } = this.#times(place, digest64(record));
     return arrivedAtMs !== undefined && deletableBeforeMs !== undefined && arrivedAtMs < deletableBeforeMs;
   }
@@ -225,7 +228,8 @@ export class TombstonePolicy {
     const death = deathOfEncoded(record);
     if (death === undefined) return { kind: 'alive' };
     const rules = this.#rules();
-    if (this.#areOwnersChanging || !isAged(death, rules)) return { kind: 'waiting', overdue: false };
+    if (this.#areOwnersChanging || !isAged(death, rules) || this.#keepsHistory(place.recordKey, record))
+      return { kind: 'waiting', overdue: false };
     const times = this.#times(place, digest64(record));
     if (this.#isKnownElsewhere(place, record)) return { kind: 'waiting', overdue: false };
     if (isDeletable(death, times, rules)) {
@@ -275,6 +279,13 @@ export class TombstonePolicy {
   /** Returns the cutoff times that show which records anti-entropy has delivered to all of the key's other replicas. */
   comparedOf(place: CheckedPlace): ReplicasCompared {
     return this.#deps.exchanges.of(stableClassOf(place.bucket), this.#otherReplicasOf(place));
+  }
+
+  /** A dead key stays until its history has aged out, even on a clock that ignores recent forward jumps. */
+  #keepsHistory(recordKey: Uint8Array, record: Uint8Array): boolean {
+    const history = historyOfEncoded(record);
+    const bucket = history && this.#deps.layout.buckets.get(bucketNameOf(recordKey));
+    return bucket !== undefined && hasRecentEntries({ history }, bucket, this.#rules().steadyMicros);
   }
 
   /** During a membership change, nodes other than the replicas may hold a key, so nothing may be collected. */

@@ -40,6 +40,8 @@ export interface WrittenVersion extends Pick<AppliedWrite, 'made'> {
   /** The writer's context after the write. */
   readonly context: CausalContext;
   readonly record: VersionedRecord;
+  /** The record that the write has found, including what it has read from other replicas. */
+  readonly before?: VersionedRecord | undefined;
   /** The encoded record, as stored and replicated. */
   readonly bytes: Uint8Array;
   /** True if the request ID was already known, so nothing new was written. */

@@ -5,7 +5,7 @@
 
 import { assert } from '../../core/assert.ts';
 import { equalBytes } from '../../core/bytes.ts';
-import { isSameField, type Path, valuesOf } from '../../core/crdt/fields.ts';
+import type { Path } from '../../core/crdt/fields.ts';
 import { invalid, OperationError, prefixed } from '../../core/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { decodeContent, encodeContent, type KeyContent } from '../../core/linearizable/key-content.ts';
@@ -21,10 +21,12 @@ import {
 import { ItemStatus, type Key } from '../../gen/kindred/v1/types.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import { itemStatusOf } from '../../grpc-server/status.ts';
+import { authorIn, withAuthor } from '../../key-value/caller.ts';
 import {
   blindPutRejection,
   putRejection,
   putValue,
+  recordingOf,
   updatedValue,
 } from '../../key-value/linearizable/key-changes.ts';
 import { conditionOf } from '../../key-value/linearizable/linearizable-options.ts';
@@ -34,8 +36,10 @@ import { expiryFromNow } from '../../key-value/request-time.ts';
 import { checkValue, encodeValue } from '../../key-value/stored-value.ts';
 import { changesOf, pathOf } from '../../key-value/update-changes.ts';
 import { type ChangedValue, holds } from '../../linearizable/core/key-request.ts';
-import type { Evaluation, KeyPlan } from '../key-steps.ts';
+import type { KeyPlan } from '../key-steps.ts';
+import type { Evaluation } from '../step-result.ts';
 import type { TransactionKey } from '../transaction.ts';
+import { countsText, valuesAt } from './new-counts.ts';
 
 /** The checks of a key share `content`, which decodes its value only once. */
 type Test = (state: LinearizableRecord, content: () => KeyContent | undefined) => boolean;
@@ -54,7 +58,12 @@ interface Draft extends NamedKey {
   readonly change?: Change;
 }
 
-export function planTransaction(request: TransactRequest, node: OperationDependencies): PlannedTransaction {
+/** `author` is called only if the plan needs it. */
+export function planTransaction(
+  request: TransactRequest,
+  node: OperationDependencies,
+  author: () => Uint8Array,
+): PlannedTransaction {
   const keyOf = keysOfOneBucket(node);
   const lease = request.lease && {
     recordKey: within('lease.', () => keyOf(request.lease?.key)).recordKey,
@@ -107,7 +116,7 @@ export function planTransaction(request: TransactRequest, node: OperationDepende
       recordKey: draft.recordKey,
       checks: draft.checks,
       isWritten: draft.change !== undefined,
-      plan: planOf(draft, request, node),
+      plan: planOf(draft, request, node, author),
     })),
     lease,
   };
@@ -116,7 +125,7 @@ export function planTransaction(request: TransactRequest, node: OperationDepende
 /** Decodes the result of `KeyPlan.encode`. If this node has stricter limits than the coordinator, the plan rejects the mutation. */
 export function decodePlan(bytes: Uint8Array, node: OperationDependencies): KeyPlan {
   try {
-    const [key] = planTransaction(TransactRequest.decode(bytes), node).keys;
+    const [key] = planTransaction(TransactRequest.decode(bytes), node, () => authorIn(bytes).author).keys;
     assert(key !== undefined, 'a plan has a check or a mutation');
     return key.plan;
   } catch (error) {
@@ -161,7 +170,12 @@ function planOf(
   { bucket, checks, tests, mutation, change }: Draft,
   request: TransactRequest,
   node: OperationDependencies,
+  author: () => Uint8Array,
 ): KeyPlan {
+  const op = mutation?.op;
+  const purges = op?.$case === 'delete' && op.value.purge;
+  const recording =
+    op === undefined || op.$case === 'update' ? undefined : recordingOf(bucket, node, author, purges);
   const mustBeAbsent =
     bucket.blindWrite === 'reject' && tests.length === 0 && mutation?.op?.$case !== 'update';
   const blindPut = tests.length === 0 && mutation?.op?.$case === 'put' ? mutation.op.value : undefined;
@@ -173,17 +187,21 @@ function planOf(
   });
   return {
     condition,
+    countsIn: (value) => countsText(mutation, value),
     readsValue: checks.some((at) => {
       const { test } = request.checks[at] as Check;
       return test?.$case !== 'condition' || test.value.test?.$case === 'data';
     }),
     encode: () =>
-      encodeMessage(TransactRequest, {
-        checks: checks.map((at) => request.checks[at] as Check),
-        mutations: mutation === undefined ? [] : [mutation],
-        options: undefined,
-        lease: request.lease,
-      }),
+      withAuthor(
+        encodeMessage(TransactRequest, {
+          checks: checks.map((at) => request.checks[at] as Check),
+          mutations: mutation === undefined ? [] : [mutation],
+          options: undefined,
+          lease: request.lease,
+        }),
+        author(),
+      ),
     evaluate(state, stamp, nowMicros) {
       let decoded: KeyContent | undefined;
       const content = (): KeyContent | undefined => {
@@ -200,7 +218,9 @@ function planOf(
         );
       const changed =
         (blindPut && blindPutRejection(state, blindPut, bucket)) ?? change(state, stamp, nowMicros);
-      return changed instanceof OperationError ? rejected(changed, node) : { changed };
+      return changed instanceof OperationError
+        ? rejected(changed, node)
+        : { changed: { ...changed, recording } };
     },
   };
 }
@@ -233,7 +253,7 @@ function testOf({ test }: Check, { valueBytesMax }: Bucket): Test {
 function countOf(content: KeyContent | undefined, path: Path): bigint | undefined {
   if (content === undefined) return 0n;
   if (content.kind !== 'merged') return undefined;
-  const values = valuesOf(content.fields.filter((field) => isSameField(field, { path, type: field.type })));
+  const values = valuesAt(content, path);
   return values.length === 0 ? 0n : values.find((each) => each.type === 'count')?.value;
 }
 
@@ -250,6 +270,7 @@ function changeOf(
   forbid('context', causality?.$case === 'context' && causality.value.length > 0, 'check the revision');
   forbid('blind', causality?.$case === 'blind' && causality.value !== 0, 'add a check');
   forbid('return_current', returnCurrent === true, 'call TransactGet');
+  forbid('return_previous', op.value.returnPrevious === true, 'call TransactGet');
   forbid('keeps_later', op.value.keepsLater === true, 'check the revision');
   if (op.$case === 'put') return putOf(op.value, bucket, lease, node);
   return () => ({ value: undefined, expiresAt: undefined });

@@ -5,10 +5,15 @@ import type { LinearizableRecord } from '../../core/linearizable/linearizable-re
 import type { OwnHistory, ShownHistory } from '../../core/linearizable/request-history.ts';
 import { findReceipt, listedBody, receipts, withReceipt } from '../../linearizable/core/key-receipt.ts';
 import type { ReceiptMark } from '../../linearizable/core/key-request.ts';
-import { type ChangedValue, type Condition, holds } from '../../linearizable/core/key-request.ts';
+import {
+  type ChangedValue,
+  type Condition,
+  holds,
+  stagedValue,
+} from '../../linearizable/core/key-request.ts';
 import type { Leadership, LedKey } from '../../linearizable/core/leadership.ts';
 import { mayEvict } from '../../linearizable/core/recall.ts';
-import { outcomes } from './status-record.ts';
+import { joinCounts, outcomes } from './status-record.ts';
 
 interface Led {
   readonly lead: Leadership;
@@ -20,6 +25,7 @@ interface PlannedKey {
   readonly checks: readonly number[];
   readonly plan: {
     readonly condition?: Condition | undefined;
+    countsIn?(value: Uint8Array | undefined): string | undefined;
     evaluate(
       state: LinearizableRecord,
       stamp: number,
@@ -46,6 +52,8 @@ export interface Decided {
   readonly kind: 'decided';
   readonly outcome: number;
   readonly stamps: readonly number[];
+  /** See `joinCounts`. */
+  readonly counts?: string | undefined;
   /** The size of the keys' earlier values, which counts toward the caller's quota as it does for locks. */
   readonly valueBytes: number;
 }
@@ -120,7 +128,8 @@ export class StagedEntry<Used extends Led> {
       }
       this.#keys.set(each.led, staged);
     }
-    return { kind: 'decided', outcome, stamps, valueBytes };
+    const counts = joinCounts(keys.map(({ plan }, at) => plan.countsIn?.(changes[at]?.value)));
+    return { kind: 'decided', outcome, stamps, valueBytes, ...(counts !== undefined && { counts }) };
   }
 
   #receiptObstacle({
@@ -151,7 +160,7 @@ export function isPlain(state: LinearizableRecord, condition: Condition | undefi
   if (state.lease !== undefined || expires(state)) return false;
   // Another acceptor may know the revision that the condition expects. See `reconcileFloors`.
   if (state.stamp === 0 && condition !== undefined && !holds(condition, state)) return false;
-  return (state.value?.length ?? 0) <= journaledBytesMax;
+  return (state.value?.length ?? 0) + (state.history?.length ?? 0) <= journaledBytesMax;
 }
 
 function nextRecord(
@@ -162,6 +171,7 @@ function nextRecord(
 ): LinearizableRecord {
   if (changed === undefined) return { ...state, stamp };
   const { requests, forgotten } = state;
-  const { value, expiresAt } = changed;
-  return { stamp, revision: stamp, writtenAt: nowMicros, expiresAt, requests, forgotten, value };
+  const { value, expiresAt, history } = stagedValue(state, changed, stamp, nowMicros);
+  const record = { stamp, revision: stamp, writtenAt: nowMicros, expiresAt, requests, forgotten, value };
+  return history === undefined ? record : { ...record, history };
 }

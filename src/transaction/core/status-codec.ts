@@ -6,12 +6,15 @@
  *     varint receipts, then each:  8 bytes request ID hash, u32 body checksum, varint attempt ID, outcome, age
  *     varint decisions, then each: varint attempt ID
  *                                  varint intents, then each: varint version number, varint length, the record key
+ *
+ * From storage format 16 on, the new counts of receipts may follow, each: varint position of the receipt, varint length, ASCII text.
  */
 
 import { ByteMeter, ByteReader, type ByteSink, ByteWriter, MalformedError } from '../../core/binary.ts';
+import { mapKeyOf } from '../../core/bytes.ts';
 import { idLength } from '../../core/linearizable/applied-requests.ts';
 import { readSized, writeSized } from '../../core/linearizable/intent-codec.ts';
-import { emptyStatus, type Status } from './status-record.ts';
+import { emptyStatus, type Receipt, type Status } from './status-record.ts';
 
 export function encodeStatus(status: Status): Uint8Array {
   return writeStatus(new ByteWriter(writeStatus(new ByteMeter(), status).length), status).bytes;
@@ -23,7 +26,7 @@ export function decodeStatus(value: Uint8Array | undefined): Status {
   const reader = new ByteReader(value, 1);
   const sequence = reader.varint();
   const time = { process: reader.varint(), ms: reader.varint() };
-  const receipts = readList(reader, () => ({
+  const receipts = readList<Receipt>(reader, () => ({
     id: reader.view(idLength),
     body: reader.u32(),
     attemptId: reader.varint(),
@@ -34,7 +37,12 @@ export function decodeStatus(value: Uint8Array | undefined): Status {
     attemptId: reader.varint(),
     intents: readList(reader, () => ({ stamp: reader.varint(), recordKey: readSized(reader) })),
   }));
-  if (reader.remaining !== 0) throw new MalformedError('trailing bytes after the decisions');
+  while (reader.remaining !== 0) {
+    const at = reader.varint();
+    const receipt = receipts[at];
+    if (receipt === undefined) throw new MalformedError('trailing bytes after the decisions');
+    receipts[at] = { ...receipt, counts: mapKeyOf(readSized(reader)) };
+  }
   return { sequence, time, receipts, decisions };
 }
 
@@ -59,6 +67,12 @@ function writeStatus<Sink extends ByteSink>(
       sink.varint(stamp);
       writeSized(sink, recordKey);
     }
+  }
+  for (const [at, { counts }] of receipts.entries()) {
+    if (counts === undefined) continue;
+    sink.varint(at);
+    sink.varint(counts.length);
+    for (let index = 0; index < counts.length; index++) sink.u8(counts.charCodeAt(index));
   }
   return sink;
 }

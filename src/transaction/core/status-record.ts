@@ -32,6 +32,16 @@ export interface Receipt extends RequestFingerprint {
   readonly outcome: number;
   /** A lower bound on the receipt's age at the time of the latest commit. */
   readonly ageMs: number;
+  /** The new counts of an applied transaction, from storage format 16 on. See `joinCounts`. */
+  readonly counts?: string | undefined;
+}
+
+/** Every commit rewrites the receipts of its status record, so a receipt doesn't keep longer counts. */
+export const countsLengthMax = 512;
+
+/** Joins the counts of a transaction's keys. See `api/new-counts.ts`. */
+export function joinCounts(ofKeys: readonly (string | undefined)[]): string | undefined {
+  return ofKeys.some((counts) => counts !== undefined) ? ofKeys.join(';') : undefined;
 }
 
 /** These numbers are stored and must not change. */
@@ -48,7 +58,9 @@ export interface ListedIntent {
   readonly stamp: number;
 }
 
-export interface Commit extends Pick<Receipt, 'id' | 'body' | 'outcome'>, Pick<Decision, 'intents'> {
+export interface Commit
+  extends Pick<Receipt, 'id' | 'body' | 'outcome' | 'counts'>,
+    Pick<Decision, 'intents'> {
   /** A checksum of the writes' expiry options, if they have any. See `expiriesOf`. */
   readonly expiries?: number | undefined;
 }
@@ -64,14 +76,14 @@ export const receiptsMax = 4_096;
 export function committed(
   status: Status,
   { id: attemptId, base }: Attempt,
-  { id, body, outcome, intents, expiries }: Commit,
+  { id, body, outcome, intents, expiries, counts }: Commit,
   time: ProcessTime,
 ): Status | undefined {
   if (status.sequence !== base) return undefined;
   const next = { ...status, sequence: base + 1, time, receipts: keptReceipts(status, time) };
   if (next.receipts.length >= receiptsMax) return next;
   const receipt = { id, body, attemptId, outcome, ageMs: 0 };
-  const receipts = [...next.receipts, receipt];
+  const receipts: Receipt[] = [...next.receipts, counts === undefined ? receipt : { ...receipt, counts }];
   if (expiries !== undefined) receipts.push({ ...receipt, id: expiriesId(id), body: expiries });
   if (outcome !== outcomes.applied) return { ...next, receipts };
   return { ...next, receipts, decisions: [...status.decisions, { attemptId, intents }] };

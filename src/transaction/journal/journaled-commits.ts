@@ -29,6 +29,7 @@ import type { KeyPlan, KeySteps, StepScope } from '../key-steps.ts';
 import type { Transaction } from '../transaction.ts';
 import { EntryQueue, type EntryQueueDependencies, type JournalResult, type Waiting } from './entry-queue.ts';
 import type { UsedKey } from './entry-writer.ts';
+import type { Proposed } from './own-receipt.ts';
 
 export interface JournaledCommitsDependencies
   extends EntryQueueDependencies,
@@ -40,8 +41,7 @@ export interface JournaledCommitsDependencies
 }
 
 type Led = Pick<Transaction, 'bucket' | 'keys' | 'deadlineMs' | 'gate'>;
-/** Receives the revisions that a transaction has in an entry whose result is unknown. */
-type OnProposed = (stamps: readonly number[]) => void;
+type OnProposed = (proposed: Proposed) => void;
 
 /** The values of `JournalCommitResult.kind`, which must not change. */
 const wireKinds = ['unknown', 'decided', 'declined', 'contended', 'overloaded'] as const;
@@ -134,14 +134,14 @@ export class JournaledCommits {
       obstacle: () => (isLate(this.#deps.clock, commit) ? ({ kind: 'late' } as const) : undefined),
     };
     const transaction = { bucket, keys, deadlineMs, gate };
-    let proposed: readonly number[] = [];
+    let proposed: Proposed = { stamps: [] };
     const result = await this.#lead(
       transaction,
       this.#placesOf(transaction),
       commit.mark,
       replaces,
-      (stamps) => {
-        proposed = stamps;
+      (entry) => {
+        proposed = entry;
       },
     );
     return encodeResult(result, proposed);
@@ -237,7 +237,7 @@ export class JournaledCommits {
         decided: undefined,
         resolve: (result) => {
           this.#deadlines.delete(waiting);
-          if (result === 'unknown' && waiting.decided !== undefined) onProposed(waiting.decided.stamps);
+          if (result === 'unknown' && waiting.decided !== undefined) onProposed(waiting.decided);
           resolve(result);
         },
         reject,
@@ -273,20 +273,23 @@ function encodeCommit({ keys, mark, startByMicros }: Transaction): Uint8Array {
   }).finish();
 }
 
-function encodeResult(result: JournalResult, proposed: readonly number[]): Uint8Array {
-  const { kind, outcome, stamps, valueBytes } =
-    typeof result === 'object' ? result : { kind: result, outcome: 0, stamps: proposed, valueBytes: 0 };
+function encodeResult(result: JournalResult, proposed: Proposed): Uint8Array {
+  const { kind, outcome, stamps, valueBytes, counts } =
+    typeof result === 'object'
+      ? result
+      : { kind: result, outcome: 0, stamps: proposed.stamps, counts: proposed.counts, valueBytes: 0 };
   return JournalCommitResult.encode({
     kind: wireKinds.indexOf(kind),
     outcome,
     stamps: [...stamps],
     valueBytes,
+    counts,
   }).finish();
 }
 
 function decodeResult(bytes: Uint8Array, onProposed: OnProposed): JournalResult {
   const result = JournalCommitResult.decode(bytes);
   const kind = wireKinds[result.kind] ?? 'unknown';
-  if (kind === 'unknown' && result.stamps.length > 0) onProposed(result.stamps);
+  if (kind === 'unknown' && result.stamps.length > 0) onProposed(result);
   return kind === 'decided' ? { ...result, kind } : kind;
 }

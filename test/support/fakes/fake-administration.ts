@@ -144,7 +144,7 @@ export class FakeAdministration implements Pick<ClusterAdministration, keyof Clu
   }
 
   async updateBucket(name: string, settings: BucketSettings): Promise<DecidedMap | Rejection> {
-    return this.#decideBucket(changeBucket(this.layout.map, name, settings));
+    return this.#decideBucket(changeBucket(this.layout.map, name, settings, 0));
   }
 
   async deleteBucket(name: string): Promise<DecidedMap | Rejection> {
@@ -225,6 +225,7 @@ export async function startClusterPort(
           confirmMap: async () => ({ kind: 'decided', map: administration.layout.map }),
           administration: partial(administration),
           sizeLimits,
+          version: { isUpgraded: true },
           layout: administration.layout,
         }),
         topologyService(topologyOf(administration), configOf().limits),

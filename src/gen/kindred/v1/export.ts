@@ -158,6 +158,11 @@ export interface ExportedRecord {
    * comes last.
    */
   versions: ExportedVersion[];
+  /**
+   * The key's history in its stored form. It is unset if the bucket has never kept one. An import ignores it unless the
+   * bucket has the setting `history`.
+   */
+  history?: Uint8Array | undefined;
 }
 
 /** One version in its stored form. */
@@ -800,7 +805,7 @@ export const ExportProof: MessageFns<ExportProof> = {
 };
 
 function createBaseExportedRecord(): ExportedRecord {
-  return { key: undefined, clock: undefined, versions: [] };
+  return { key: undefined, clock: undefined, versions: [], history: undefined };
 }
 
 export const ExportedRecord: MessageFns<ExportedRecord> = {
@@ -813,6 +818,9 @@ export const ExportedRecord: MessageFns<ExportedRecord> = {
     }
     for (const v of message.versions) {
       ExportedVersion.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.history !== undefined) {
+      writer.uint32(34).bytes(message.history);
     }
     return writer;
   },
@@ -854,6 +862,14 @@ export const ExportedRecord: MessageFns<ExportedRecord> = {
             message.versions.push(ExportedVersion.decode(reader, reader.uint32()));
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.history = reader.bytes();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -873,6 +889,7 @@ export const ExportedRecord: MessageFns<ExportedRecord> = {
       versions: globalThis.Array.isArray(object?.versions)
         ? object.versions.map((e: any) => ExportedVersion.fromJSON(e))
         : [],
+      history: isSet(object.history) ? bytesFromBase64(object.history) : undefined,
     };
   },
 
@@ -887,6 +904,9 @@ export const ExportedRecord: MessageFns<ExportedRecord> = {
     if (message.versions?.length) {
       obj.versions = message.versions.map((e) => ExportedVersion.toJSON(e));
     }
+    if (message.history !== undefined) {
+      obj.history = base64FromBytes(message.history);
+    }
     return obj;
   },
 
@@ -900,6 +920,7 @@ export const ExportedRecord: MessageFns<ExportedRecord> = {
       ? VectorClock.fromPartial(object.clock)
       : undefined;
     message.versions = object.versions?.map((e) => ExportedVersion.fromPartial(e)) || [];
+    message.history = object.history ?? undefined;
     return message;
   },
 };

@@ -127,7 +127,11 @@ export interface CommitAttempt {
   /** Whether the leader should also resolve the intents after the commit, which frees busy keys sooner than a distant coordinator can. */
   resolvesIntents: boolean;
   /** A checksum of the expiry options of the transaction's writes, if any write has one. */
-  expiries?: number | undefined;
+  expiries?:
+    | number
+    | undefined;
+  /** The new counts to keep for a retry: the KeyStepResult.counts of the keys, separated by semicolons. */
+  counts?: string | undefined;
 }
 
 /** Identifies an intent. */
@@ -190,7 +194,19 @@ export interface KeyStepResult {
     | number
     | undefined;
   /** The version number of the write that stored that receipt, if the key's record still lists it. */
-  receiptStamp?: number | undefined;
+  receiptStamp?:
+    | number
+    | undefined;
+  /** After a lock, the new counts of the counters that the mutation changes. See transaction/api/new-counts.ts. */
+  counts?:
+    | string
+    | undefined;
+  /** After the lock of a retry, the counts that those counters have now. */
+  currentCounts?:
+    | string
+    | undefined;
+  /** The key's history, if the value was requested with `holds_key`. */
+  history?: Uint8Array | undefined;
 }
 
 /** Identifies a transaction in the request list of its first key. */
@@ -240,6 +256,8 @@ export interface JournalCommitResult {
   stamps: number[];
   /** The total size of the keys' earlier values. */
   valueBytes: number;
+  /** See CommitAttempt.counts. If the outcome is unknown, they are those that were proposed, if any. */
+  counts?: string | undefined;
 }
 
 /** An acceptor's report of a journal entry that it still holds. */
@@ -983,7 +1001,15 @@ export const KeyLease: MessageFns<KeyLease> = {
 };
 
 function createBaseCommitAttempt(): CommitAttempt {
-  return { id: noBytes, body: 0, outcome: 0, intents: [], resolvesIntents: false, expiries: undefined };
+  return {
+    id: noBytes,
+    body: 0,
+    outcome: 0,
+    intents: [],
+    resolvesIntents: false,
+    expiries: undefined,
+    counts: undefined,
+  };
 }
 
 export const CommitAttempt: MessageFns<CommitAttempt> = {
@@ -1005,6 +1031,9 @@ export const CommitAttempt: MessageFns<CommitAttempt> = {
     }
     if (message.expiries !== undefined) {
       writer.uint32(53).fixed32(message.expiries);
+    }
+    if (message.counts !== undefined) {
+      writer.uint32(58).string(message.counts);
     }
     return writer;
   },
@@ -1070,6 +1099,14 @@ export const CommitAttempt: MessageFns<CommitAttempt> = {
             message.expiries = reader.fixed32();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.counts = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1094,6 +1131,7 @@ export const CommitAttempt: MessageFns<CommitAttempt> = {
         ? globalThis.Boolean(object.resolves_intents)
         : false,
       expiries: isSet(object.expiries) ? globalThis.Number(object.expiries) : undefined,
+      counts: isSet(object.counts) ? globalThis.String(object.counts) : undefined,
     };
   },
 
@@ -1117,6 +1155,9 @@ export const CommitAttempt: MessageFns<CommitAttempt> = {
     if (message.expiries !== undefined) {
       obj.expiries = Math.round(message.expiries);
     }
+    if (message.counts !== undefined) {
+      obj.counts = message.counts;
+    }
     return obj;
   },
 
@@ -1131,6 +1172,7 @@ export const CommitAttempt: MessageFns<CommitAttempt> = {
     message.intents = object.intents?.map((e) => KeyIntent.fromPartial(e)) || [];
     message.resolvesIntents = object.resolvesIntents ?? false;
     message.expiries = object.expiries ?? undefined;
+    message.counts = object.counts ?? undefined;
     return message;
   },
 };
@@ -1244,6 +1286,9 @@ function createBaseKeyStepResult(): KeyStepResult {
     isBlocked: false,
     receipt: undefined,
     receiptStamp: undefined,
+    counts: undefined,
+    currentCounts: undefined,
+    history: undefined,
   };
 }
 
@@ -1302,6 +1347,15 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
     }
     if (message.receiptStamp !== undefined) {
       write_uint64(writer.uint32(144), message.receiptStamp);
+    }
+    if (message.counts !== undefined) {
+      writer.uint32(154).string(message.counts);
+    }
+    if (message.currentCounts !== undefined) {
+      writer.uint32(162).string(message.currentCounts);
+    }
+    if (message.history !== undefined) {
+      writer.uint32(170).bytes(message.history);
     }
     return writer;
   },
@@ -1463,6 +1517,30 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
             message.receiptStamp = longToNumber(reader.uint64());
             continue;
           }
+          case 19: {
+            if (tag !== 154) {
+              break;
+            }
+
+            message.counts = reader.string();
+            continue;
+          }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.currentCounts = reader.string();
+            continue;
+          }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.history = reader.bytes();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1547,6 +1625,13 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
         : isSet(object.receipt_stamp)
         ? globalThis.Number(object.receipt_stamp)
         : undefined,
+      counts: isSet(object.counts) ? globalThis.String(object.counts) : undefined,
+      currentCounts: isSet(object.currentCounts)
+        ? globalThis.String(object.currentCounts)
+        : isSet(object.current_counts)
+        ? globalThis.String(object.current_counts)
+        : undefined,
+      history: isSet(object.history) ? bytesFromBase64(object.history) : undefined,
     };
   },
 
@@ -1606,6 +1691,15 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
     if (message.receiptStamp !== undefined) {
       obj.receiptStamp = Math.round(message.receiptStamp);
     }
+    if (message.counts !== undefined) {
+      obj.counts = message.counts;
+    }
+    if (message.currentCounts !== undefined) {
+      obj.currentCounts = message.currentCounts;
+    }
+    if (message.history !== undefined) {
+      obj.history = base64FromBytes(message.history);
+    }
     return obj;
   },
 
@@ -1634,6 +1728,9 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
     message.isBlocked = object.isBlocked ?? false;
     message.receipt = object.receipt ?? undefined;
     message.receiptStamp = object.receiptStamp ?? undefined;
+    message.counts = object.counts ?? undefined;
+    message.currentCounts = object.currentCounts ?? undefined;
+    message.history = object.history ?? undefined;
     return message;
   },
 };
@@ -1990,7 +2087,7 @@ export const JournalKey: MessageFns<JournalKey> = {
 };
 
 function createBaseJournalCommitResult(): JournalCommitResult {
-  return { kind: 0, outcome: 0, stamps: [], valueBytes: 0 };
+  return { kind: 0, outcome: 0, stamps: [], valueBytes: 0, counts: undefined };
 }
 
 export const JournalCommitResult: MessageFns<JournalCommitResult> = {
@@ -2010,6 +2107,9 @@ export const JournalCommitResult: MessageFns<JournalCommitResult> = {
     }
     if (message.valueBytes !== 0) {
       writer.uint32(32).uint32(message.valueBytes);
+    }
+    if (message.counts !== undefined) {
+      writer.uint32(42).string(message.counts);
     }
     return writer;
   },
@@ -2069,6 +2169,14 @@ export const JournalCommitResult: MessageFns<JournalCommitResult> = {
             message.valueBytes = reader.uint32();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.counts = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2091,6 +2199,7 @@ export const JournalCommitResult: MessageFns<JournalCommitResult> = {
         : isSet(object.value_bytes)
         ? globalThis.Number(object.value_bytes)
         : 0,
+      counts: isSet(object.counts) ? globalThis.String(object.counts) : undefined,
     };
   },
 
@@ -2108,6 +2217,9 @@ export const JournalCommitResult: MessageFns<JournalCommitResult> = {
     if (message.valueBytes !== 0) {
       obj.valueBytes = Math.round(message.valueBytes);
     }
+    if (message.counts !== undefined) {
+      obj.counts = message.counts;
+    }
     return obj;
   },
 
@@ -2120,6 +2232,7 @@ export const JournalCommitResult: MessageFns<JournalCommitResult> = {
     message.outcome = object.outcome ?? 0;
     message.stamps = object.stamps?.map((e) => e) || [];
     message.valueBytes = object.valueBytes ?? 0;
+    message.counts = object.counts ?? undefined;
     return message;
   },
 };
