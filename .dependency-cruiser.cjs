@@ -12,7 +12,7 @@ const layers = [
   ...['main.ts', 'cli'],
   ...['dev', 'importer', 'backup', 'load', 'lock', 'supervisor', 'server', 'toolkit'],
   ...['node', 'http-api'],
-  ...['transfer', 'admin', 'watch', 'scan', 'transaction', 'key-value'],
+  ...['history', 'transfer', 'admin', 'watch', 'scan', 'transaction', 'key-value'],
   ...['reconfiguration', 'linearizable', 'repair', 'coordinator', 'replica', 'membership'],
   ...['access', 'context'],
   ...['grpc-server', 'storage', 'peer-link', 'http2', 'tls'],
@@ -25,7 +25,7 @@ const services =
 
 const core = '^src/(core|[^/]+/core)/';
 /** The features that consist of RPC handlers, and the `api` folders of the others. */
-const handlers = '^src/(key-value|admin|transfer|[^/]+/api)/';
+const handlers = '^src/(key-value|admin|history|transfer|[^/]+/api)/';
 /** Each feature has one builder, which may also construct the feature's RPC handlers. */
 const builders = '^src/[^/]+/build-[^/]+[.]ts$';
 const tests = '[.]test[.]ts$';

@@ -15,6 +15,7 @@ import { probeService } from '../admin/probe-service.ts';
 import { topologyService } from '../admin/topology-service.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Service } from '../grpc-server/service.ts';
+import { historyService } from '../history/history-service.ts';
 import { linkLimits } from '../peer-link/link-limits.ts';
 import { exportService } from '../transfer/export-service.ts';
 import { RevisionAdvance } from '../transfer/revision-advance.ts';
@@ -50,6 +51,7 @@ export function clientServices(
   const services = [
     keyValue.service,
     parts.watches,
+    historyService(keyValue.node),
     topologyService(
       {
         ...topology,

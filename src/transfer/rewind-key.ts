@@ -49,13 +49,15 @@ const attemptsMax = 32;
 /** Fits the highest limits on live and removed counters, each with its names, dots and rows. */
 const stateItemsMax = 500_000;
 
-/** Rejects only with StatusError. */
+/** `method` names the write in the audit log. Rejects only with StatusError. */
 export async function rewindKey(
   request: RewindRequest,
   how: Circumstances,
   node: OperationDependencies,
+  method = 'Rewind',
 ): Promise<RewindResponse> {
-  await execute(...asPut(request), how, forRequest(request, node));
+  const [operation, put] = asPut(request);
+  await execute({ ...operation, method }, put, how, forRequest(request, node));
   return {};
 }
 
@@ -71,7 +73,6 @@ export function forwardedRewind(bytes: Uint8Array, node: OperationDependencies):
 function asPut(request: RewindRequest): [ClientOperation<'put'>, PutRequest] {
   const operation: ClientOperation<'put'> = {
     name: 'put',
-    method: 'Rewind',
     kind: 'write',
     verb: 'write',
     execute: (_, run) => rewind(request, run),

@@ -10,6 +10,7 @@ import {
 } from '../../../../src/gen/kindred/v1/cluster.ts';
 import { DiagnosticServiceDefinition } from '../../../../src/gen/kindred/v1/diagnostic.ts';
 import { ExportServiceDefinition } from '../../../../src/gen/kindred/v1/export.ts';
+import { HistoryServiceDefinition } from '../../../../src/gen/kindred/v1/history.ts';
 import { KeyValueServiceDefinition } from '../../../../src/gen/kindred/v1/kv.ts';
 import { OperationServiceDefinition } from '../../../../src/gen/kindred/v1/operation.ts';
 import {
@@ -52,6 +53,7 @@ export class SimulatedNode {
   readonly watches: Client<WatchServiceDefinition>;
   readonly access: Client<AccessServiceDefinition>;
   readonly exports: Client<ExportServiceDefinition>;
+  readonly history: Client<HistoryServiceDefinition>;
   wasRolledBack = false;
   readonly #waitingAdmin: Client<ClusterServiceDefinition>;
   #file: Settings;
@@ -97,6 +99,7 @@ export class SimulatedNode {
     this.operations = serviceClient(OperationServiceDefinition, this.process, time);
     this.watches = serviceClient(WatchServiceDefinition, this.process, time);
     this.access = serviceClient(AccessServiceDefinition, this.process, time);
+    this.history = serviceClient(HistoryServiceDefinition, this.process, time);
     this.exports = serviceClient(ExportServiceDefinition, this.process, time);
   }
 
