@@ -105,7 +105,12 @@ func fillInBatches(prefix string, count, batchKeys, callers int, put func(keys [
 	for caller := range callers {
 		group.Go(func() {
 			for at := caller; at < len(batches) && failures[caller] == nil; at += callers {
-				failures[caller] = put(batches[at])
+				// A write can time out on a busy machine.
+				for range 3 {
+					if failures[caller] = put(batches[at]); failures[caller] == nil {
+						break
+					}
+				}
 			}
 		})
 	}

@@ -30,6 +30,7 @@ import { bodyPreview, keyJson, stateJson } from '../../toolkit/output/response-t
 import { bucketWords, clusterCommand, optionWords } from '../../toolkit/output/suggested-command.ts';
 import { CommandError, lineColumns, UsageError } from '../../toolkit/output/terminal.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../../toolkit/run-command.ts';
+import { listUnder } from '../help.ts';
 
 interface ScanFlags extends RangeFlags, StrengthFlags {
   readonly resume?: string;
@@ -105,7 +106,7 @@ function addListOptions(command: Command): Command {
 }
 
 function addRangeOptions(command: Command): Command {
-  return addKeyOptions(command)
+  addKeyOptions(command)
     .option('--prefix <prefix>', 'include only keys that start with this prefix')
     .option('--start <key>', 'first key of the range (inclusive)')
     .option('--end <key>', 'end of the range (exclusive)')
@@ -113,6 +114,8 @@ function addRangeOptions(command: Command): Command {
     .addOption(levelOption("consistency level of the read (default: the bucket's setting)", READ_LEVEL_NAMES))
     .addOption(replicasOption())
     .option('--resume <token>', 'continue from the resume token that the same command printed');
+  listUnder(command, 'Range options:', ['--prefix', '--start', '--end']);
+  return command;
 }
 
 async function scan(run: CommandRun<ScanFlags>, name: 'scan' | 'count', flags: ScanFlags): Promise<number> {
