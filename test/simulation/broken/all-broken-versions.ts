@@ -15,6 +15,7 @@ import { brokenFounding } from './broken-founding.ts';
 import { brokenHistory } from './broken-history.ts';
 import { brokenJournal } from './broken-journal.ts';
 import { brokenLinearizable } from './broken-linearizable.ts';
+import { brokenPreviousStates } from './broken-previous-states.ts';
 import { brokenReconfiguration } from './broken-reconfiguration.ts';
 import { brokenRegions } from './broken-regions.ts';
 import { brokenRepair } from './broken-repair.ts';
@@ -43,6 +44,7 @@ export const allBrokenVersions: readonly BrokenVersion[] = [
   ...brokenJournal,
   ...brokenBackups,
   ...brokenHistory,
+  ...brokenPreviousStates,
   ...brokenScans,
   ...brokenWatches,
   ...brokenRegions,

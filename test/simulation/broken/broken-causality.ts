@@ -163,9 +163,9 @@ export const brokenCausality: readonly BrokenVersion[] = [
     patches: [
       {
         file: record,
-        was: 'return withState({ clock, versions: withoutClosed(versions, clock) }, state);',
+        was: 'withState({ clock, versions: withoutClosed(versions, clock) }, state)',
         becomes:
-          'return withState({ clock, versions: withoutClosed(versions, clock).map((version) => ({ ...version, expiresAt: undefined })) }, state);',
+          'withState({ clock, versions: withoutClosed(versions, clock).map((version) => ({ ...version, expiresAt: undefined })) }, state)',
       },
     ],
   },

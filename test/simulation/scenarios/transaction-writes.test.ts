@@ -49,7 +49,12 @@ test('a transaction that has only checks writes nothing, and its retry is anothe
   const before = await records('n');
   const request = { checks: [check('session', 'present'), check('order', 'absent')], ...withId(1) };
   for (const node of [0, 1, 2])
-    expect(await via(node).transact(request)).toEqual({ applied: true, revisions: [], replayed: false });
+    expect(await via(node).transact(request)).toEqual({
+      applied: true,
+      revisions: [],
+      replayed: false,
+      counts: [],
+    });
   expect(await records('n')).toEqual(before);
   expect((await via().transact({ mutations: [put('order', '')], ...withId(1) })).applied).toBe(true);
   expect(await via().transact(request)).toMatchObject({ applied: false, failedCheck: 1, replayed: false });

@@ -48,7 +48,7 @@ test('applies all mutations or none, and names the first check that failed', asy
 
   const checks = [atLeast('n', 5), check('old', 'present'), atLeast('n', 6)];
   const failed = await via(1).transact({ checks, mutations: [add('n', 1), put('a', '2'), put('new', '')] });
-  expect(failed).toEqual({ applied: false, failedCheck: 1, revisions: [], replayed: false });
+  expect(failed).toEqual({ applied: false, failedCheck: 1, revisions: [], replayed: false, counts: [] });
   expect(await read('a', 'n', 'old', 'a')).toEqual(['1', '5', undefined, '1']);
   // Locking a key doesn't change its revision.
   expect((await via().transact({ checks: [check('a', revisions[0] ?? 0), check('new', 0)] })).applied).toBe(
@@ -151,6 +151,7 @@ test('one touch keeps all attached keys alive, and they vanish with the lease', 
   expect(await via().transact({ lease, mutations: [put('a', '3')] })).toEqual({
     applied: false,
     revisions: [],
+    counts: [],
     replayed: false,
   });
 });

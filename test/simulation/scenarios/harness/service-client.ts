@@ -45,8 +45,8 @@ class CallError extends Error {
 }
 
 /**
- * A failed call rejects with an error that has the status `code` and Kindred's `detail`. The only call options are `signal` and the header
- * `kindred-node`.
+ * A failed call rejects with an error that has the status `code` and Kindred's `detail`. The only call options are `signal` and the headers
+ * `kindred-node` and `authorization`.
  */
 export function serviceClient<Definition extends Service & CompatServiceDefinition>(
   { fullName, methods }: Definition,
@@ -77,7 +77,7 @@ export function serviceClient<Definition extends Service & CompatServiceDefiniti
     const call = port.begin(
       `/${fullName}/${name}`,
       body,
-      { ...withoutDeadline, node },
+      { ...withoutDeadline, node, token: options?.metadata?.get('authorization')?.replace('Bearer ', '') },
       {
         message: receive,
         ended: receive,
