@@ -3,7 +3,7 @@
 import { ClientError, Metadata } from 'nice-grpc';
 import { backoffMs } from './backoff.ts';
 import { CALLS_MIN } from './batcher.ts';
-import type { CallWindow, Slot } from './call-window.ts';
+import { type CallWindow, type Slot, SMALL_BYTES_MAX } from './call-window.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
 import type { AttemptHistory } from './failover.ts';
 import {
@@ -285,31 +285,36 @@ class GrpcTransport<Result> implements Transport<Endpoint, Result, Failure> {
     return this.#shared.regions.near(origin, wanted, this.#budget.signal);
   }
 
-  enter(endpoint: Endpoint): Promise<Chosen<Endpoint, Failure> | undefined> | undefined {
-    if (this.#batchable === 0) return undefined;
-    const { window } = endpoint.batcher;
-    const slot = window.tryEnter();
-    if (slot === undefined) return this.#wait(endpoint);
+  enter(endpoint: Endpoint, valueBytes: number): Promise<Chosen<Endpoint, Failure> | undefined> | undefined {
+    const isLarge = valueBytes > SMALL_BYTES_MAX;
+    if (!isLarge && this.#batchable === 0) return undefined;
+    const window = isLarge ? endpoint.largeWrites : endpoint.batcher.window;
+    const slot = window.tryEnter(valueBytes);
+    if (slot === undefined) return this.#wait(endpoint, window, valueBytes);
     this.#entered = { window, slot };
     return undefined;
   }
 
-  async #wait(endpoint: Endpoint): Promise<Chosen<Endpoint, Failure> | undefined> {
+  async #wait(
+    endpoint: Endpoint,
+    window: CallWindow,
+    valueBytes: number,
+  ): Promise<Chosen<Endpoint, Failure> | undefined> {
     const { batcher, address } = endpoint;
-    const slot = await batcher.window.wait(this.#budget);
-    if (slot !== undefined) this.#entered = { window: batcher.window, slot };
+    const slot = await window.wait(valueBytes, this.#budget);
+    if (slot !== undefined) this.#entered = { window, slot };
     if (slot === undefined || this.#budget.isExpired)
       return { kind: 'failed', failure: this.#budget.failure({ isSent: false, endpoint: address }) };
     const isHealthy = endpoint.health.mayLead && endpoint.isConnected && !batcher.hasLostStream;
     if (this.#shared.endpoints.mayCall(endpoint) && (isHealthy || this.#movedFrom !== undefined))
       return { kind: 'endpoint', endpoint };
     this.#movedFrom = endpoint;
-    this.#leave();
+    this.#leave(false);
     return undefined;
   }
 
-  #leave(): void {
-    this.#entered?.window.leave(this.#entered.slot);
+  #leave(hasSucceeded: boolean): void {
+    this.#entered?.window.leave(this.#entered.slot, hasSucceeded);
     this.#entered = undefined;
   }
 
@@ -321,10 +326,10 @@ class GrpcTransport<Result> implements Transport<Endpoint, Result, Failure> {
     this.#budget.abandonAttempt();
   }
 
-  attemptEnded(): void {
+  attemptEnded(hasSucceeded: boolean): void {
     this.#shared.batchableInFlight -= this.#batchable;
     this.#batchable = 0;
-    this.#leave();
+    this.#leave(hasSucceeded);
   }
 
   isLateWrite({ detail }: Failure): boolean {

@@ -6,7 +6,7 @@
 
 import { type Channel, Client as GrpcClient } from '@grpc/grpc-js';
 import { BatcherStream, type StreamOwner } from './batcher-stream.ts';
-import { CALLS_MAX, CallWindow } from './call-window.ts';
+import { CALLS_MAX, CallWindow, SMALL_BYTES_MAX } from './call-window.ts';
 import { type Failure, outcomeOf, streamEnded } from './failure.ts';
 import { encodeOperation, type Op, type StreamOutcome } from './pipeline-stream.ts';
 import type { RetryBudget } from './retry-budget.ts';
@@ -14,8 +14,6 @@ import type { TraceHeaders } from './trace-context.ts';
 
 /** The number of calls in flight at which a stream opens. With fewer, most messages would carry a single call. */
 export const CALLS_MIN = 8;
-/** Larger requests would delay the calls behind them, and gain little from batching. */
-const REQUEST_BYTES_MAX = 4096;
 /** How long calls stay unary after a stream fails, and how long one kind of call does after a large response. */
 const PAUSE_MS = 10_000;
 /** After this long without a result, the node may be overloaded. It would delay a batched call, but rejects a unary RPC quickly. */
@@ -32,7 +30,7 @@ export function isGrpcInstrumented(): boolean {
 export class Batcher implements StreamOwner {
   readonly address: string;
   readonly channel: Channel;
-  readonly window: CallWindow = new CallWindow();
+  readonly window: CallWindow = new CallWindow('calls');
   /** The number of first attempts in flight that could be batched, whether or not they are. The caller maintains it. */
   inFlight = 0;
   isClosed = false;
@@ -154,7 +152,7 @@ function encode(op: Op, trace: TraceHeaders | undefined): Uint8Array | undefined
   if (!writes.every(isBatchable)) return undefined;
   try {
     const encoded = encodeOperation(op, trace);
-    return encoded.length <= REQUEST_BYTES_MAX ? encoded : undefined;
+    return encoded.length <= SMALL_BYTES_MAX ? encoded : undefined;
   } catch {
     // The unary RPC reports the error.
     return undefined;
@@ -162,7 +160,7 @@ function encode(op: Op, trace: TraceHeaders | undefined): Uint8Array | undefined
 }
 
 function isBatchable(op: Op): boolean {
-  if (op.$case === 'put' && (op.value.value?.data.length ?? 0) > REQUEST_BYTES_MAX) return false;
+  if (op.$case === 'put' && (op.value.value?.data.length ?? 0) > SMALL_BYTES_MAX) return false;
   // A node fails the whole stream if it can't decode an integer. The client has already checked all integers except the TTL.
   return Number.isSafeInteger(ttlSecondsOf(op));
 }

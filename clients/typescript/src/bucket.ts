@@ -2,126 +2,71 @@
 
 import { captured } from './arguments.ts';
 import type { Mutation } from './batch.ts';
+import { BucketRanges } from './bucket-ranges.ts';
+import type {
+  BucketChange,
+  BucketChild,
+  BucketChildrenOptions,
+  BucketDeleteManyOptions,
+  BucketDeleteOptions,
+  BucketEntry,
+  BucketListing,
+  BucketListOptions,
+  BucketOptions,
+  BucketPutIfAbsentOptions,
+  BucketPutManyOptions,
+  BucketPutOptions,
+  BucketReadOptions,
+  BucketSnapshot,
+  BucketTouchOptions,
+  BucketUpdateOptions,
+  BucketWatch,
+  BucketWatchOptions,
+} from './bucket-types.ts';
+import { BucketValues } from './bucket-values.ts';
 import { BATCH_KEYS_MAX, bulkWrite } from './bulk-write.ts';
 import { checkOptions, described, shapes } from './check-options.ts';
 import type { Client } from './client.ts';
-import { type Codec, jsonCodec } from './codec.ts';
-import type { Condition } from './condition.ts';
-import type { DeletePrefixOptions } from './delete-prefix.ts';
-import { ConflictError, InvalidArgument, KindredError, ownDetail } from './error.ts';
-import type { KeyState } from './found-key.ts';
-import { rejectRounding } from './json.ts';
-import type { CallOptions, Expiry, Key, ReadOptions, TouchOptions, WriteOptions } from './options.ts';
+import type { DeletePrefixOptions, DeleteRangeOptions } from './delete-prefix.ts';
+import { ConflictError, InvalidArgument, KindredError } from './error.ts';
+import type {
+  History,
+  HistoryOptions,
+  HistoryPoint,
+  RevertOptions,
+  RevertPrefixOptions,
+  RevertPrefixResult,
+  RevertResult,
+} from './history.ts';
+import type { Mirror, MirrorOptions } from './mirror.ts';
+import type { CallOptions, Key, TouchOptions } from './options.ts';
 import { jsonSetUnion, lastWriter, type Resolver } from './resolver.ts';
-import type { ScanOptions } from './scan.ts';
+import type { KeyState, TouchResult } from './results.ts';
+import type { GroupsOptions, Scan } from './scan.ts';
 import type { Transaction } from './transaction.ts';
 import {
   type AsyncResolver,
   type AsyncUpdateOptions,
   deletion,
   type UpdateFunction,
-  type UpdateOptions,
   type UpdateResult,
 } from './update.ts';
-import { Value } from './value.ts';
-import { compareWritten } from './version.ts';
-import type { Watch, WatchOptions } from './watch.ts';
-
-/**
- * Merges concurrent values into one. It receives at least one value, oldest first. Deletions are omitted, so a value wins over a
- * concurrent deletion. Several clients may merge the same values, so merging a value twice must not change the result.
- */
-export type ValueResolver<T> = (values: readonly T[]) => T | Promise<T>;
+import type { Value } from './value.ts';
+import type { WatchOptions, WatchStream } from './watch.ts';
 
 /** A resolver for typed buckets that keeps the latest value and discards the others. */
 export function lastValue<T>(values: readonly T[]): T {
   return values.at(-1) as T;
 }
 
-/** Options for a typed bucket. */
-export interface BucketOptions<T> {
-  /** Merges siblings. Default: the client's resolver for the bucket. Without a resolver, reading siblings throws ConflictError. */
-  readonly resolver?: ValueResolver<T> | undefined;
-  /** Default: JSON. */
-  readonly codec?: Codec<T> | undefined;
-}
-
-type Level = Pick<ReadOptions, 'consistency' | 'replicas'>;
-
-export interface BucketReadOptions extends Level, CallOptions {}
-export interface BucketPutOptions extends Omit<Expiry, 'keepExpiry'>, WriteOptions, CallOptions {}
-export interface BucketDeleteOptions extends WriteOptions, CallOptions {}
-export interface BucketPutIfAbsentOptions
-  extends Omit<Expiry, 'keepExpiry'>,
-    Pick<WriteOptions, 'requestId'>,
-    CallOptions {}
-export interface BucketPutManyOptions extends Omit<BucketPutOptions, 'requestId'> {}
-export interface BucketDeleteManyOptions extends Omit<BucketDeleteOptions, 'requestId'> {}
-export interface BucketTouchOptions extends Omit<TouchOptions, 'context' | 'requestId'> {}
-export interface BucketUpdateOptions extends Omit<UpdateOptions, 'keepExpiry' | 'resolver'> {}
-export interface BucketListOptions
-  extends Level,
-    Pick<ScanOptions, 'limit' | 'reverse' | 'signal' | 'timeoutMs'> {}
-export interface BucketWatchOptions
-  extends Pick<
-    WatchOptions,
-    'consistency' | 'includeCurrent' | 'reportExpiry' | 'resumeToken' | 'signal' | 'timeoutMs'
-  > {}
-
-/** The value of a key at the time of a read. */
-export interface BucketSnapshot<T> {
-  /** Undefined if the key is absent. */
-  readonly value: T | undefined;
-  /** A condition for `Transaction.check`. It is true as long as the key stays in this state. */
-  readonly unchanged: Condition;
-}
-
-/** A key, decoded as UTF-8, and its value. */
-export interface BucketEntry<T> {
-  readonly key: string;
-  readonly value: T;
-}
-
-/**
- * An event of a typed watch. `value` is undefined if the key was deleted. An `error` event reports a key whose value can't be decoded
- * or resolved, and the watch continues after it. See `WatchEvent` for `gap` and `synced`.
- */
-export type BucketEvent<T> =
-  | ({ readonly kind: 'change' } & BucketEntry<T | undefined>)
-  | { readonly kind: 'error'; readonly key: string; readonly error: KindredError }
-  | { readonly kind: 'gap' }
-  | { readonly kind: 'synced' };
-
-/** A stream of typed changes, to be consumed with `for await`. */
-export interface BucketWatch<T> extends AsyncIterable<BucketEvent<T>> {
-  /** A token that resumes the watch where your loop left off. */
-  readonly resumeToken: string;
-}
-
-/** A new value, {@link deletion}, or `undefined` to leave the key unchanged. */
-export type BucketChange<T> = T | typeof deletion | undefined;
-
 /** The operations that a typed bucket needs in addition to the client's public methods. */
 export interface BucketCalls {
-  readonly client: Pick<
-    Client,
-    | 'get'
-    | 'put'
-    | 'putIfAbsent'
-    | 'delete'
-    | 'touch'
-    | 'batchGet'
-    | 'batchWrite'
-    | 'getTogether'
-    | 'scan'
-    | 'scanValues'
-    | 'watch'
-  >;
+  readonly client: Client;
   /** The client's resolver for the bucket. */
   readonly resolver: Resolver | undefined;
   /** Updates a key. Unless `options` sets an expiration time, an existing key keeps the one that it has. */
   update(key: Key, change: UpdateFunction, options: AsyncUpdateOptions): Promise<UpdateResult>;
-  deletePrefix(prefix: Key, options: DeletePrefixOptions): Promise<number>;
+  watchStream(options: WatchOptions): WatchStream;
   transaction<T>(encode: (key: Key, value: T) => Value): Transaction<T>;
 }
 
@@ -134,9 +79,8 @@ const TOUCHES_MAX = 3;
 export class Bucket<T> {
   readonly name: string;
   readonly #calls: BucketCalls;
-  readonly #codec: Codec<T>;
-  readonly #isJson: boolean;
-  readonly #resolver: ValueResolver<T> | undefined;
+  readonly #values: BucketValues<T>;
+  readonly #ranges: BucketRanges<T>;
 
   /** Use `Client.bucket`. */
   constructor(calls: BucketCalls, name: string, options: BucketOptions<T>) {
@@ -149,23 +93,21 @@ export class Bucket<T> {
     }
     this.name = name;
     this.#calls = calls;
-    this.#codec = options.codec ?? jsonCodec();
-    this.#isJson = options.codec === undefined;
-    this.#resolver = options.resolver;
+    this.#values = new BucketValues(name, options, calls.resolver);
+    this.#ranges = new BucketRanges(calls, name, this.#values);
   }
 
   /** Returns the value, or undefined if the key is absent. Siblings are merged for the result, but aren't written back. */
   async get(key: Key, options: BucketReadOptions = {}): Promise<T | undefined> {
     checkOptions(options, shapes.typedRead, false);
-    return this.#valueOf(key, await this.#calls.client.get(this.name, key, { ...options, ...whole }));
+    return this.#values.valueIn(key, await this.#calls.client.get(this.name, key, { ...options, ...whole }));
   }
 
   /** Reports whether a key has a value, without transferring or decoding it. */
   async has(key: Key, options: BucketReadOptions = {}): Promise<boolean> {
     checkOptions(options, shapes.typedRead, false);
     const { state } = await this.#calls.client.get(this.name, key, { ...options, ...whole, omitData: true });
-    // Unlike a typed resolver, the client's resolver can choose a deletion.
-    if (state === 'conflict' && this.#resolver === undefined && this.#calls.resolver !== undefined)
+    if (state === 'conflict' && this.#values.mayResolveToDeletion)
       return (await this.get(key, options)) !== undefined;
     return state !== 'absent';
   }
@@ -184,7 +126,10 @@ export class Bucket<T> {
         const batch = items.slice(first, next);
         for await (const result of this.#calls.client.batchGet(batch, { ...options, ...whole })) {
           if (result.kind === 'failed') throw result.error;
-          values[first + result.index] = await this.#valueOf(batch[result.index]?.key ?? '', result.answer);
+          values[first + result.index] = await this.#values.valueIn(
+            batch[result.index]?.key ?? '',
+            result.answer,
+          );
         }
       }
     };
@@ -206,7 +151,7 @@ export class Bucket<T> {
     const states = await this.#calls.client.getTogether(this.name, keys, options);
     const snapshots = states.map(
       async (read, at): Promise<BucketSnapshot<T>> => ({
-        value: await this.#valueOf(keys[at] ?? '', read),
+        value: await this.#values.valueIn(keys[at] ?? '', read),
         unchanged: read.state === 'found' ? { revision: read.revision } : 'absent',
       }),
     );
@@ -233,7 +178,7 @@ export class Bucket<T> {
     const result = await this.#calls.client.putIfAbsent(this.name, key, this.encode(key, value), options);
     if (result.applied || result.outcome === 'NOT_APPLIED') return result.applied;
     throw new KindredError(
-      `${this.#named(key)} exists, but an attempt that got no response may have stored the value`,
+      `${this.#values.named(key)} exists, but an attempt that got no response may have stored the value`,
       {
         code: 'ABORTED',
         outcome: 'UNKNOWN',
@@ -274,19 +219,30 @@ export class Bucket<T> {
 
   /** Sets a key's expiration time, and returns false if the key is absent. Siblings are first merged and written back. */
   async touch(key: Key, options: BucketTouchOptions): Promise<boolean> {
+    return (await this.#touch(key, options, {}))?.applied ?? false;
+  }
+
+  /** Works like {@link touch}, but returns the value, or undefined if the key is absent. */
+  async getAndTouch(key: Key, options: BucketTouchOptions): Promise<T | undefined> {
+    const touched = await this.#touch(key, options, { returnValue: true });
+    return touched?.applied ? this.#values.readAfterWrite(key, touched.current as KeyState) : undefined;
+  }
+
+  /** Returns undefined if the key turns out to be absent when its siblings are merged. */
+  async #touch(key: Key, options: BucketTouchOptions, more: TouchOptions): Promise<TouchResult | undefined> {
     checkOptions(options, shapes.typedTouch, true);
     const { ttlMs: _, expireTime: __, never: ___, signal, timeoutMs, attempts, ...write } = options;
     const own = captured({ key, options });
     for (let touches = 1; ; touches++) {
       try {
-        return (await this.#calls.client.touch(this.name, own.key, own.options)).applied;
+        return await this.#calls.client.touch(this.name, own.key, { ...own.options, ...more });
       } catch (error) {
         const hasSiblings =
           error instanceof KindredError && error.reason === 'CONFLICT' && error.outcome === 'NOT_APPLIED';
         if (!hasSiblings || touches === TOUCHES_MAX) throw error;
       }
       try {
-        if (!(await this.#mergeSiblings(own.key, { signal, timeoutMs, attempts, write }))) return false;
+        if (!(await this.#mergeSiblings(own.key, { signal, timeoutMs, attempts, write }))) return undefined;
       } catch (error) {
         // Only the merge was applied, so its error must not be reported as that of the touch.
         if (!(error instanceof ConflictError && error.outcome === 'APPLIED')) throw error;
@@ -296,7 +252,7 @@ export class Bucket<T> {
 
   /** Returns false if the key is absent. A single version isn't written back, because that could overwrite a newer value. */
   async #mergeSiblings(key: Key, options: BucketUpdateOptions): Promise<boolean> {
-    const resolve = this.#resolverOf(key, true);
+    const resolve = this.#values.resolverOf(key, true);
     let isMerged = false;
     const resolver: AsyncResolver | undefined =
       resolve &&
@@ -311,16 +267,24 @@ export class Bucket<T> {
     return value !== undefined;
   }
 
-  /** Deletes a key. Deleting an absent key isn't an error. */
-  async delete(key: Key, options: BucketDeleteOptions = {}): Promise<void> {
-    checkOptions(options, shapes.batchWrite, true);
-    await this.#calls.client.delete(this.name, key, { ...options, blind: 'OVERWRITE' });
+  /** Deletes a key. Returns whether it had a value, or undefined if the node didn't have to read the key. */
+  async delete(key: Key, options: BucketDeleteOptions = {}): Promise<boolean | undefined> {
+    checkOptions(options, shapes.typedDelete, true);
+    return (await this.#calls.client.delete(this.name, key, { ...options, blind: 'OVERWRITE' })).existed;
+  }
+
+  /** Deletes a key, and returns the value that it had. In a linearizable bucket, only one of several concurrent callers gets it. */
+  async take(key: Key, options: BucketDeleteOptions = {}): Promise<T | undefined> {
+    checkOptions(options, shapes.typedDelete, true);
+    const taking = { ...options, blind: 'OVERWRITE', returnPrevious: true } as const;
+    const { previous } = await this.#calls.client.delete(this.name, key, taking);
+    return this.#values.readAfterWrite(key, previous as KeyState);
   }
 
   /**
    * Reads a key, calls `change` with its value, writes the result, and returns the new value. The key keeps its expiration time
-   * unless you pass a new one. `change` can be called again, but only if its previous result wasn't applied. In a linearizable
-   * bucket, the update is atomic. In a bucket with siblings, the resolver merges concurrent updates.
+   * unless you pass a new one. `change` can be called again, but only if its previous result wasn't applied or has expired. In
+   * a linearizable bucket, the update is atomic. In a bucket with siblings, the resolver merges concurrent updates.
    */
   update(
     key: Key,
@@ -344,166 +308,99 @@ export class Bucket<T> {
     const { value } = await this.#calls.update(
       key,
       async (current) => {
-        const changed = await change(current && this.#decode(key, current, true));
+        const changed = await change(current && this.#values.decode(key, current, true));
         written = changed === undefined || changed === deletion ? undefined : this.encode(key, changed as T);
         return changed === deletion ? deletion : written;
       },
-      { ...options, resolver: this.#resolverOf(key, true) },
+      { ...options, resolver: this.#values.resolverOf(key, true) },
     );
     // The key may have expired or been deleted right after the write.
     const result = value ?? written;
-    return result && this.#decode(key, result, false);
+    return result && this.#values.decode(key, result, false);
   }
 
   /**
-   * Yields the keys under a prefix with their values. The keys of a group arrive in byte order, and others in arbitrary order. If
-   * some values can't be decoded or resolved, it yields all the others and then throws the first error.
+   * Yields the keys under a prefix or in a range with their values, in byte order. If some values can't be decoded or resolved, it
+   * yields all the others and then throws the first error.
    */
-  async *list(
-    prefix: Key = '',
-    options: BucketListOptions = {},
-  ): AsyncGenerator<BucketEntry<T>, void, undefined> {
-    checkOptions(options, shapes.typedList, false);
-    let unreadable: KindredError | undefined;
-    for await (const { text, state } of this.#calls.client.scanValues(this.name, { ...options, prefix })) {
-      const value = await this.#valueOf(text, state).catch((error: unknown): undefined => {
-        if (!(error instanceof KindredError)) throw error;
-        unreadable ??= error;
-      });
-      if (value !== undefined) yield { key: text, value };
-    }
-    if (unreadable !== undefined) throw unreadable;
+  list(prefix: Key | BucketListOptions = '', options: BucketListOptions = {}): BucketListing<BucketEntry<T>> {
+    return this.#ranges.list(prefix, options);
   }
 
-  /** Yields the keys under a prefix in the same order as {@link list}, without transferring their values. */
-  async *keys(prefix: Key = '', options: BucketListOptions = {}): AsyncGenerator<string, void, undefined> {
-    checkOptions(options, shapes.typedList, false);
-    for await (const { text } of this.#calls.client.scan(this.name, { ...options, prefix })) yield text;
+  /** Yields the same keys as {@link list}, without transferring their values. Fails if a whole bucket has key groups. */
+  keys(prefix: Key | BucketListOptions = '', options: BucketListOptions = {}): BucketListing<string> {
+    return this.#ranges.keys(prefix, options);
+  }
+
+  /** Yields the keys and folders directly under a prefix such as `prod/`. The default delimiter is `/`. */
+  children(prefix: Key = '', options: BucketChildrenOptions = {}): BucketListing<BucketChild> {
+    return this.#ranges.children(prefix, options);
+  }
+
+  /** Yields the names of the bucket's key groups. */
+  groups(options: GroupsOptions = {}): Scan<string> {
+    return this.#calls.client.groups(this.name, options);
   }
 
   /**
    * Deletes the keys under a prefix, and returns how many were deleted. A key that is written during the call may survive. Fails with
    * ABORTED if some keys couldn't be deleted. Aborting the call doesn't stop a deletion that has started.
    */
-  deletePrefix(prefix: Key, options: DeletePrefixOptions = {}): Promise<number> {
-    return this.#calls.deletePrefix(prefix, options);
+  async deletePrefix(prefix: Key, options: DeletePrefixOptions = {}): Promise<number> {
+    return (await this.#calls.client.deletePrefix(this.name, prefix, options)).deleted;
   }
 
-  /** Watches the keys under a prefix. */
+  /** Works like {@link deletePrefix}, for the keys from `start` up to `end`. */
+  async deleteRange(options: DeleteRangeOptions): Promise<number> {
+    return (await this.#calls.client.deleteRange(this.name, options)).deleted;
+  }
+
+  /** Watches the keys under a prefix. To keep a copy of them, use {@link mirror}. */
   watch(prefix: Key = '', options: BucketWatchOptions = {}): BucketWatch<T> {
-    checkOptions(options, shapes.typedWatch, false);
-    return this.#typed(this.#calls.client.watch(this.name, { ...options, prefix }));
+    return this.#ranges.watch({ prefix }, options);
   }
 
   /** Watches one key. */
   watchKey(key: Key, options: BucketWatchOptions = {}): BucketWatch<T> {
-    checkOptions(options, shapes.typedWatch, false);
     if (key === undefined) throw new InvalidArgument('key', 'is required').toError(false);
-    return this.#typed(this.#calls.client.watch(this.name, { ...options, key }));
+    return this.#ranges.watch({ key }, options);
   }
 
-  #typed(watch: Watch): BucketWatch<T> {
-    const eventOf = async (key: string, state: KeyState): Promise<BucketEvent<T>> => {
-      try {
-        return { kind: 'change', key, value: await this.#valueOf(key, state) };
-      } catch (error) {
-        if (!(error instanceof KindredError)) throw error;
-        return { kind: 'error', key, error };
-      }
-    };
-    return {
-      get resumeToken(): string {
-        return watch.resumeToken;
-      },
-      async *[Symbol.asyncIterator](): AsyncGenerator<BucketEvent<T>, void, undefined> {
-        for await (const event of watch)
-          yield event.kind === 'change' ? eventOf(event.text, event.state) : event;
-      },
-    };
+  /** Loads the keys under a prefix into memory, and keeps that copy current until you close it. */
+  mirror(prefix: Key = '', options: MirrorOptions = {}): Promise<Mirror<T>> {
+    return this.#ranges.mirror(prefix, options);
   }
 
-  async #valueOf(key: Key, read: KeyState): Promise<T | undefined> {
-    switch (read.state) {
-      case 'absent':
-        return undefined;
-      case 'found':
-        return this.#decode(key, read.value, false);
-      case 'merged':
-        throw this.#undecodable(key, new Error('it is a CRDT, such as a counter or a set'), false);
-      case 'conflict': {
-        const { versions, context } = read;
-        const resolver = this.#resolverOf(key, false);
-        if (resolver === undefined) {
-          throw new ConflictError(
-            `${this.#named(key)} has ${versions.length} siblings; pass a resolver to client.bucket to merge them`,
-            { versions, context, outcome: 'NONE', attempts: 1 },
-          );
-        }
-        const merged = await resolver(versions);
-        return merged === undefined ? undefined : this.#decode(key, Value.of(merged), false);
-      }
-    }
+  /** Returns the writes of a key, newest first. The bucket must keep a history. */
+  async history(key: Key, options: HistoryOptions = {}): Promise<History<T>> {
+    const history = await this.#calls.client.history(this.name, key, options);
+    return { ...history, entries: history.entries.map((entry) => this.#values.entryOf(key, entry)) };
   }
 
-  #resolverOf(key: Key, isWrite: boolean): AsyncResolver | undefined {
-    const resolver = this.#resolver;
-    if (resolver === undefined) return this.#calls.resolver;
-    return async (versions) => {
-      const values = versions
-        .filter((version) => version.kind === 'value')
-        .sort(compareWritten)
-        .map(({ value }) => this.#decode(key, value, isWrite));
-      if (values.length === 0) return undefined;
-      const merged = await resolver(values);
-      if (merged === undefined)
-        throw new InvalidArgument('resolver', `must return a value for ${this.#named(key)}`).toError(isWrite);
-      return this.encode(key, merged);
-    };
+  /** Returns the value that a key had at a time or version, or undefined if it had none. */
+  async getAt(key: Key, at: HistoryPoint, options: BucketReadOptions = {}): Promise<T | undefined> {
+    checkOptions(options, shapes.typedRead, false);
+    if (at === undefined) throw new InvalidArgument('at', 'is required').toError(false);
+    const { entries } = await this.#calls.client.history(this.name, key, { ...options, at });
+    return this.#values.readEntries(key, entries);
+  }
+
+  /** Restores an earlier state of a key with a new write, which never replaces a change that the revert hasn't read. */
+  revert(key: Key, options: RevertOptions = {}): Promise<RevertResult> {
+    return this.#calls.client.revert(this.name, key, options);
+  }
+
+  /**
+   * Restores the keys under a prefix to an earlier time, and deletes those that were created later. It isn't atomic, resumes
+   * automatically, and skips any key that is written during the call, so look at `skipped`.
+   */
+  revertPrefix(prefix: Key, options: RevertPrefixOptions): Promise<RevertPrefixResult> {
+    return this.#calls.client.revertPrefix(this.name, prefix, options);
   }
 
   /** Encodes a value as {@link put} does, for use in a batch or a pipeline. `key` appears only in error messages. */
   encode(key: Key, value: T): Value {
-    try {
-      if (value === undefined) throw new Error('it is undefined; to remove a key, use delete');
-      if (typeof (value as PromiseLike<unknown> | null)?.then === 'function')
-        throw new Error('it is a promise; await it first');
-      return Value.of(this.#codec.encode(value));
-    } catch (cause) {
-      const problem = `cannot encode the value of ${this.#named(key)}: ${messageOf(cause)}`;
-      const error = new InvalidArgument('value', problem).toError(true);
-      throw new KindredError(error.message, error, { cause });
-    }
-  }
-
-  #decode(key: Key, stored: Value, isWrite: boolean): T {
-    try {
-      const value = this.#codec.decode(stored);
-      if (isWrite && this.#isJson) rejectRounding(stored.text());
-      return value;
-    } catch (cause) {
-      throw this.#undecodable(key, cause, isWrite);
-    }
-  }
-
-  #undecodable(key: Key, cause: unknown, isWrite: boolean): KindredError {
-    return new KindredError(
-      `cannot decode the value of ${this.#named(key)}: ${messageOf(cause)}`,
-      {
-        code: 'FAILED_PRECONDITION',
-        outcome: isWrite ? 'NOT_APPLIED' : 'NONE',
-        safeToRetry: isWrite,
-        attempts: 1,
-        endpoint: undefined,
-        detail: ownDetail('TYPE_MISMATCH', {}),
-        requestId: undefined,
-      },
-      { cause },
-    );
-  }
-
-  #named(key: Key): string {
-    const text = key instanceof Uint8Array ? Buffer.from(key).toString() : key;
-    return `key ${JSON.stringify(text)} in bucket "${this.name}"`;
+    return this.#values.encode(key, value);
   }
 }
 
@@ -526,8 +423,4 @@ function* mapEntries<T>(
 function checkKeys(keys: readonly Key[], isWrite: boolean): void {
   if (!Array.isArray(keys))
     throw new InvalidArgument('keys', `must be an array, but got ${described(keys)}`).toError(isWrite);
-}
-
-function messageOf(cause: unknown): string {
-  return cause instanceof Error ? cause.message : String(cause);
 }

@@ -1,6 +1,6 @@
 /**
- * Limits the first attempts in flight to one endpoint. The other calls wait here, oldest first, before they are encoded or get a
- * start deadline. docs/adr/0029-automatic-batching.md in the Kindred repository explains the limits.
+ * Limits the calls in flight to one endpoint. The other calls wait here, oldest first, before they are encoded or get a start
+ * deadline. docs/adr/0029-automatic-batching.md in the Kindred repository explains the limits.
  */
 
 import type { RetryBudget } from './retry-budget.ts';
@@ -9,93 +9,132 @@ import type { RetryBudget } from './retry-budget.ts';
 export const CALLS_MAX = 512;
 /** Until the endpoint has served a stream, each call that leaves the window is a unary RPC. */
 const PROBING_CALLS_MAX = 64;
+/** Larger requests would delay the calls behind them in a stream, and gain little from batching. They wait by their size instead. */
+export const SMALL_BYTES_MAX = 4096;
+const LARGE_BYTES_MAX = 4 * 1024 * 1024;
+/** This keeps the large calls below a connection's limit of 100 concurrent calls, beyond which they would wait inside gRPC. */
+const LARGE_COST_MIN = 64 * 1024;
 /** If calls wait and none has ended for this long, those in flight stop counting, so that stuck calls can't block the endpoint. */
 const STUCK_MS = 1000;
 /** That time is counted in ticks, so that it doesn't pass while the client itself is too busy to read results. */
 const STUCK_TICKS = 4;
-/** A call that has waited isn't sent with less of its timeout left, because it would probably end with an unknown outcome. */
+/**
+ * A call that has waited is sent only if it has time to finish, because its outcome would otherwise be unknown. It needs twice the
+ * duration of the last call, within these shares of its timeout.
+ */
 const TIMEOUT_SHARE_MIN = 0.1;
+const TIMEOUT_SHARE_MAX = 0.5;
 
-/** The calls that entered a window since it last gave up on stuck calls. Each call must pass its slot to `leave` once. */
+/** A call's place in a window. Pass it to `leave` once. */
 export interface Slot {
-  calls: number;
+  /** The total cost of the calls that entered since the window last gave up on stuck calls. */
+  readonly counted: { cost: number };
+  readonly cost: number;
+  readonly enteredMs: number;
 }
 
 interface Waiter {
   readonly budget: RetryBudget;
+  readonly cost: number;
   readonly resolve: (slot: Slot | undefined) => void;
 }
 
 export class CallWindow {
-  #counted: Slot = { calls: 0 };
-  #limit = CALLS_MAX;
+  readonly #unit: 'calls' | 'bytes';
+  #counted = { cost: 0 };
+  #limit: number;
+  #lastCallMs = 0;
   readonly #waiting = new Set<Waiter>();
   /** A new iterator would have to skip every deleted entry again. */
-  #oldest: Iterator<Waiter, undefined> | undefined;
+  #order: Iterator<Waiter, undefined> | undefined;
+  #oldest: Waiter | undefined;
   #timer: NodeJS.Timeout | undefined;
   #idleTicks = 0;
+
+  constructor(unit: 'calls' | 'bytes') {
+    this.#unit = unit;
+    this.#limit = unit === 'calls' ? CALLS_MAX : LARGE_BYTES_MAX;
+  }
 
   get waiting(): number {
     return this.#waiting.size;
   }
 
   /** Returns undefined if the call must wait. */
-  tryEnter(): Slot | undefined {
-    if (this.#counted.calls >= this.#limit) return undefined;
-    this.#counted.calls += 1;
-    return this.#counted;
+  tryEnter(bytes: number): Slot | undefined {
+    return this.#waiting.size > 0 ? undefined : this.#enter(this.#costOf(bytes));
   }
 
   /** Waits for a slot after `tryEnter` has failed. Resolves with undefined if the budget expires first. */
-  wait(budget: RetryBudget): Promise<Slot | undefined> {
+  wait(bytes: number, budget: RetryBudget): Promise<Slot | undefined> {
     return new Promise((resolve) => {
       if (budget.isExpired) return resolve(undefined);
-      const waiter = { budget, resolve };
+      const waiter = { budget, cost: this.#costOf(bytes), resolve };
       budget.onExpiry = () => {
         this.#remove(waiter);
         resolve(undefined);
+        this.#admit();
       };
       this.#waiting.add(waiter);
-      this.#timer ??= setInterval(() => this.#checkStuck(), STUCK_MS / STUCK_TICKS);
+      // On a narrow link, a large call takes seconds without being stuck.
+      if (this.#unit === 'calls')
+        this.#timer ??= setInterval(() => this.#checkStuck(), STUCK_MS / STUCK_TICKS);
     });
   }
 
-  leave(slot: Slot): void {
-    slot.calls -= 1;
-    if (slot === this.#counted) this.#admit();
+  leave({ counted, cost, enteredMs }: Slot, hasSucceeded: boolean): void {
+    counted.cost -= cost;
+    if (counted !== this.#counted) return;
+    if (hasSucceeded) this.#lastCallMs = performance.now() - enteredMs;
+    this.#idleTicks = 0;
+    this.#admit();
   }
 
-  /** Narrows the window while the client checks whether the endpoint serves streams. */
+  /** Narrows a window of calls while the client checks whether the endpoint serves streams. */
   setProbing(isProbing: boolean): void {
     this.#limit = isProbing ? PROBING_CALLS_MAX : CALLS_MAX;
+    this.#idleTicks = 0;
     this.#admit();
+  }
+
+  #costOf(bytes: number): number {
+    return this.#unit === 'calls' ? 1 : Math.min(Math.max(bytes, LARGE_COST_MIN), LARGE_BYTES_MAX);
+  }
+
+  #enter(cost: number): Slot | undefined {
+    const counted = this.#counted;
+    if (counted.cost + cost > this.#limit) return undefined;
+    counted.cost += cost;
+    return { counted, cost, enteredMs: performance.now() };
   }
 
   #checkStuck(): void {
     if (++this.#idleTicks < STUCK_TICKS) return;
-    this.#counted = { calls: 0 };
+    this.#counted = { cost: 0 };
     this.setProbing(false);
   }
 
   #admit(): void {
-    this.#idleTicks = 0;
-    while (this.#waiting.size > 0 && this.#counted.calls < this.#limit) {
-      this.#oldest ??= this.#waiting.values();
-      const waiter = this.#oldest.next().value as Waiter;
-      const { budget, resolve } = waiter;
-      this.#remove(waiter);
-      if (budget.remainingMs < TIMEOUT_SHARE_MIN * budget.timeoutMs) continue;
+    while (this.#waiting.size > 0) {
+      this.#order ??= this.#waiting.values();
+      this.#oldest ??= this.#order.next().value as Waiter;
+      const { budget, cost, resolve } = this.#oldest;
+      if (this.#counted.cost + cost > this.#limit) return;
+      this.#remove(this.#oldest);
+      const share = Math.min((2 * this.#lastCallMs) / budget.timeoutMs, TIMEOUT_SHARE_MAX);
+      if (budget.remainingMs < Math.max(share, TIMEOUT_SHARE_MIN) * budget.timeoutMs) continue;
       budget.onExpiry = undefined;
-      resolve(this.tryEnter());
+      resolve(this.#enter(cost));
     }
   }
 
   #remove(waiter: Waiter): void {
     this.#waiting.delete(waiter);
+    if (waiter === this.#oldest) this.#oldest = undefined;
     if (this.#waiting.size > 0) return;
     clearInterval(this.#timer);
     this.#idleTicks = 0;
     this.#timer = undefined;
-    this.#oldest = undefined;
+    this.#order = undefined;
   }
 }

@@ -50,7 +50,11 @@ const signal: Kind = {
   accepts: (value) => value === null || (isObject(value) && typeof value['aborted'] === 'boolean'),
 };
 const requestId: Kind = { text: 'a Uint8Array of 16 bytes', accepts: types.isUint8Array };
-const expireTime: Kind = { text: 'a Date', accepts: types.isDate };
+const date: Kind = { text: 'a Date', accepts: types.isDate };
+const point: Kind = {
+  text: 'a Date, or the version of a history entry',
+  accepts: (value) => date.accepts(value) || string.accepts(value),
+};
 const pem: Kind = {
   text: 'a Buffer with the contents of a PEM file',
   accepts: (value) =>
@@ -73,15 +77,20 @@ const levels = {
 const read = { ...levels, minContext: context };
 const write = { ...levels, requestId };
 const causality = { context, blind: string };
-const moment = { ttlMs: milliseconds, expireTime };
+const moment = { ttlMs: milliseconds, expireTime: date };
 const expiry = { ...moment, keepExpiry: boolean };
 const item = { kind: anything, bucket: anything, key: anything, ...write, ...causality };
 const update = { ...call, read: { nested: read }, write: { nested: levels }, updateAttempts: number };
 const dataType = { ...levels, ...call, path: strings, ttlMs: milliseconds, read: { nested: levels } };
-const range = { prefix: bytes, start: bytes, end: bytes };
+const range = { prefix: bytes, start: bytes, end: bytes, ungrouped: boolean };
 const scan = { ...call, ...levels, limit: number, reverse: boolean, resumeToken: string };
+const stream = { signal, timeoutMs: milliseconds };
+const wholeBucket = { ...stream, all: boolean, ungrouped: boolean };
+const typedList = { ...strength, ...stream, ...range, limit: number, reverse: boolean, resumeToken: string };
 const watch = {
   ...call,
+  ungrouped: boolean,
+  onConnectionChange: callback,
   consistency: string,
   includeCurrent: boolean,
   reportExpiry: boolean,
@@ -123,7 +132,16 @@ type ShapeName =
   | 'typedUpdate'
   | 'typedList'
   | 'typedWatch'
-  | 'deletePrefix';
+  | 'deletePrefix'
+  | 'deleteRange'
+  | 'scanKeys'
+  | 'groups'
+  | 'typedChildren'
+  | 'typedDelete'
+  | 'mirror'
+  | 'history'
+  | 'revert'
+  | 'revertPrefix';
 
 /** The options of each call. */
 export const shapes: Readonly<Record<ShapeName, Shape>> = {
@@ -151,9 +169,9 @@ export const shapes: Readonly<Record<ShapeName, Shape>> = {
   },
   call,
   get: { ...read, ...call },
-  put: { ...write, ...causality, ...expiry, ...call },
-  delete: { ...write, ...causality, ...call },
-  touch: { ...write, ...moment, never: boolean, context, ...call },
+  put: { ...write, ...causality, ...expiry, ...call, returnPrevious: boolean },
+  delete: { ...write, ...causality, ...call, returnPrevious: boolean, purge: boolean },
+  touch: { ...write, ...moment, never: boolean, context, ...call, returnValue: boolean },
   compareAndSet: { requestId, returnCurrent: boolean, ...expiry, ...call },
   compareAndDelete: { requestId, returnCurrent: boolean, ...call },
   commit: { requestId, ...call },
@@ -171,6 +189,8 @@ export const shapes: Readonly<Record<ShapeName, Shape>> = {
   session: { keysMax: number },
   pipeline: { inFlight: number },
   scan: { ...scan, ...range },
+  scanKeys: { ...scan, ...range, delimiter: bytes },
+  groups: { ...strength, ...stream, limit: number, resumeToken: string },
   watch: { ...watch, ...range, key: bytes, omitData: boolean },
   bucketSettings: {
     conflictPolicy: string,
@@ -190,6 +210,8 @@ export const shapes: Readonly<Record<ShapeName, Shape>> = {
     siblingsWarn: number,
     siblingsMax: number,
     valueBytesMax: number,
+    history: number,
+    historyMs: milliseconds,
   },
   bucket: {
     resolver: callback,
@@ -205,9 +227,16 @@ export const shapes: Readonly<Record<ShapeName, Shape>> = {
   typedPutMany: { ...levels, ...moment, ...call },
   typedTouch: { ...levels, ...moment, never: boolean, ...call },
   typedUpdate: { ...update, ...moment },
-  typedList: { ...strength, signal, timeoutMs: milliseconds, limit: number, reverse: boolean },
+  typedList,
+  typedChildren: { ...typedList, delimiter: bytes },
+  typedDelete: { ...write, ...call, purge: boolean },
   typedWatch: watch,
-  deletePrefix: { signal, timeoutMs: milliseconds, all: boolean, local: boolean },
+  mirror: { ...stream, consistency: string, ungrouped: boolean },
+  deletePrefix: { ...wholeBucket, local: boolean },
+  deleteRange: { ...stream, start: bytes, end: bytes, local: boolean },
+  history: { ...strength, ...call, at: point, limit: number },
+  revert: { ...write, ...call, to: point, context, dryRun: boolean },
+  revertPrefix: { ...wholeBucket, to: date, writtenBefore: date, dryRun: boolean },
 };
 
 /** Throws KindredError if an option is unknown or has the wrong type. Options that are undefined are ignored. */

@@ -4,7 +4,8 @@ import type { BatchKey, Mutation } from './batch.ts';
 import { batchGet, batchWrite } from './batch-calls.ts';
 import type { Batch, BatchStream } from './batch-results.ts';
 import { isGrpcInstrumented } from './batcher.ts';
-import { Bucket, type BucketOptions } from './bucket.ts';
+import { Bucket } from './bucket.ts';
+import type { BucketOptions } from './bucket-types.ts';
 import { checkOptions, described, optionsProblem, type Shape, shapes } from './check-options.ts';
 import { type CompareOptions, type CompareResult, type Condition, compareResultOf } from './condition.ts';
 import {
@@ -18,18 +19,35 @@ import {
   SharedMap,
   SharedSet,
 } from './data-types.ts';
-import { type DeletePrefixOptions, type DeletePrefixResult, deletePrefix } from './delete-prefix.ts';
+import {
+  type DeletePrefixOptions,
+  type DeletePrefixResult,
+  type DeleteRangeOptions,
+  deletePrefix,
+  deleteRange,
+} from './delete-prefix.ts';
 import { Endpoints, type TlsOptions } from './endpoints.ts';
 import { type BucketSettings, ensureBucket } from './ensure-bucket.ts';
 import { settingsFromEnvironment } from './environment.ts';
 import { InvalidArgument } from './error.ts';
 import { prepared, throwIfClosed } from './failure.ts';
-import type { FoundKey, KeyState } from './found-key.ts';
 import { bucketOf } from './group.ts';
+import {
+  getHistory,
+  type History,
+  type HistoryOptions,
+  type RevertOptions,
+  type RevertPrefixOptions,
+  type RevertPrefixResult,
+  type RevertResult,
+  revertKey,
+  revertPrefix,
+} from './history.ts';
 import { KeyCalls } from './key-calls.ts';
 import { LinearizableBuckets } from './linearizable-buckets.ts';
 import { acquireLock, type Lock, type LockOptions } from './lock.ts';
 import { lockQueue } from './lock-queue.ts';
+import { MemberWatch } from './member-watch.ts';
 import {
   type BatchGetOptions,
   type BatchWriteOptions,
@@ -51,11 +69,13 @@ import type { Resolver } from './resolver.ts';
 import {
   type GetResult,
   getResultOf,
+  type KeyState,
   storedCrdtOf,
   type TouchResult,
   touchResultOf,
   type WriteOutcomeResult,
   type WriteResult,
+  withRequestedState,
   writeOutcomeResultOf,
   writeResultOf,
 } from './results.ts';
@@ -65,9 +85,12 @@ import {
   type CountOptions,
   countKeys,
   type FoundValue,
+  type GroupsOptions,
+  type ListedKey,
   type Scan,
-  type ScanOptions,
+  type ScanKeysOptions,
   type ScanValuesOptions,
+  scanGroups,
   scanKeys,
   scanValues,
 } from './scan.ts';
@@ -87,7 +110,7 @@ import { UpdateLevels } from './update-levels.ts';
 import { UpdateQueue } from './update-queue.ts';
 import { type ParsedUrl, parseUrl } from './url.ts';
 import type { ValueLike } from './value.ts';
-import { Watch, type WatchOptions } from './watch.ts';
+import { Watch, type WatchOptions, WatchStream } from './watch.ts';
 
 /** Options for a {@link Client}. */
 export interface ClientOptions extends RegionOptions {
@@ -183,6 +206,7 @@ export class Client {
       attempts: this.#attempts,
       requests: this.#requests,
       watchQueue: new StartQueue(),
+      followMembers: (bucket) => members.follow(bucket),
     };
     // Instrumentation would miss the batched calls, and would record the placement lookups.
     const isInstrumented = isGrpcInstrumented();
@@ -192,6 +216,7 @@ export class Client {
     } = options;
     const mode = directRouting === undefined ? 'auto' : directRouting ? 'direct' : 'round-robin';
     this.#routing = new Routing(this.#endpoints, this.#attempts, mode);
+    const members = new MemberWatch(this.#streamCalls, this.#routing);
     this.#keyCalls = new KeyCalls({ ...this.#streamCalls, routing: this.#routing }, batching);
     this.#resolvers = new Map(Object.entries(options.resolvers ?? {}));
   }
@@ -215,7 +240,7 @@ export class Client {
         transaction: (encode) => new Transaction(this.#streamCalls, this.#keyCalls, name, encode),
         resolver: this.#resolvers.get(prepared(false, () => bucketOf(name))),
         update: (key, change, update) => this.#update(name, key, change, update, true),
-        deletePrefix: async (prefix, call) => (await this.deletePrefix(name, prefix, call)).deleted,
+        watchStream: (watch) => new WatchStream(this.#streamCalls, name, watch),
       },
       name,
       options,
@@ -246,14 +271,15 @@ export class Client {
     const build = () => this.#requests.put(bucket, key, value, options, requestId);
     const result = await this.#keyCalls.run('put', bucket, key, requestId, options, build, writeResultOf);
     this.#routing.seen(bucket, result.report.topologyEpoch);
-    return result;
+    return withRequestedState(result, options);
   }
 
   /** Deletes a key. The delete doesn't remove a value that is written concurrently. */
   async delete(bucket: string, key: Key, options: DeleteOptions = {}): Promise<WriteResult> {
     const requestId = checkedRequestId(options, shapes.delete);
     const build = () => this.#requests.delete(bucket, key, options, requestId);
-    return this.#keyCalls.run('delete', bucket, key, requestId, options, build, writeResultOf);
+    const result = await this.#keyCalls.run('delete', bucket, key, requestId, options, build, writeResultOf);
+    return withRequestedState(result, options);
   }
 
   /** Atomically stores a value if the condition is true. Requires a bucket with `conflict_policy: linearizable`. */
@@ -312,16 +338,26 @@ export class Client {
    * you are done, or declare it with `await using`. Throws KindredError with the reason KEY_EXISTS if the lock is still held after
    * `waitMs`.
    */
-  lock(bucket: string, name: string, options: LockOptions = {}): Promise<Lock> {
+  async lock(bucket: string, name: string, options: LockOptions = {}): Promise<Lock> {
     const queue = lockQueue(this.#streamCalls, this.#keyCalls, bucket, name);
-    return acquireLock(this, queue, bucket, name, options, this.#attempts.defaults.timeoutMs);
+    const stopFollowing = this.#streamCalls.followMembers(bucket);
+    let lock: Lock | undefined;
+    try {
+      lock = await acquireLock(this, queue, bucket, name, options, this.#attempts.defaults.timeoutMs);
+      return lock;
+    } finally {
+      // A lock that isn't renewed must not keep the process alive.
+      if (lock === undefined || options.renew === false) stopFollowing();
+      else lock.signal.addEventListener('abort', stopFollowing, { once: true });
+    }
   }
 
   /** Changes a key's expiration time without changing its value. Fails if the key has siblings. */
   async touch(bucket: string, key: Key, options: TouchOptions): Promise<TouchResult> {
     const requestId = checkedRequestId(options, shapes.touch);
     const build = () => this.#requests.touch(bucket, key, options, requestId);
-    return this.#keyCalls.run('touch', bucket, key, requestId, options, build, touchResultOf);
+    const result = await this.#keyCalls.run('touch', bucket, key, requestId, options, build, touchResultOf);
+    return withRequestedState(result, options);
   }
 
   /** Reports whether the write with this request ID was applied. `options` specifies how many replicas to query. */
@@ -425,14 +461,19 @@ export class Client {
     return new Pipeline({ ...this.#streamCalls, routing }, options);
   }
 
-  /** Scans the keys of a bucket or group, optionally limited to a range. */
-  scan(bucket: string, options: ScanOptions = {}): Scan<FoundKey> {
+  /** Scans the keys of a bucket or group, optionally limited to a range or to one level of a tree. */
+  scan(bucket: string, options: ScanKeysOptions = {}): Scan<ListedKey> {
     return scanKeys(this.#streamCalls, bucket, options);
   }
 
   /** Works like {@link scan}, but also yields the state of each key. */
   scanValues(bucket: string, options: ScanValuesOptions = {}): Scan<FoundValue> {
     return scanValues(this.#streamCalls, bucket, options);
+  }
+
+  /** Scans the names of a bucket's key groups. */
+  groups(bucket: string, options: GroupsOptions = {}): Scan<string> {
+    return scanGroups(this.#streamCalls, bucket, options);
   }
 
   /** Counts the keys of a bucket or group, optionally limited to a range. */
@@ -445,9 +486,29 @@ export class Client {
     return deletePrefix(this.#streamCalls, bucket, prefix, options);
   }
 
+  /** Works like {@link deletePrefix}, for the keys from `start` up to `end`. */
+  deleteRange(bucket: string, options: DeleteRangeOptions): Promise<DeletePrefixResult> {
+    return deleteRange(this.#streamCalls, bucket, options);
+  }
+
+  /** Returns the writes of a key, or those that made up its state at an earlier point. The bucket must keep a history. */
+  history(bucket: string, key: Key, options: HistoryOptions = {}): Promise<History> {
+    return getHistory(this.#streamCalls, bucket, key, options);
+  }
+
+  /** Works like {@link Bucket.revert}. */
+  revert(bucket: string, key: Key, options: RevertOptions = {}): Promise<RevertResult> {
+    return revertKey(this.#streamCalls, bucket, key, options);
+  }
+
+  /** Works like {@link Bucket.revertPrefix}. */
+  revertPrefix(bucket: string, prefix: Key, options: RevertPrefixOptions): Promise<RevertPrefixResult> {
+    return revertPrefix(this.#streamCalls, bucket, prefix, options);
+  }
+
   /** Watches a key, range, group or bucket for changes by any client. */
   watch(bucket: string, options: WatchOptions = {}): Watch {
-    return new Watch(this.#streamCalls, bucket, options);
+    return new Watch(new WatchStream(this.#streamCalls, bucket, options));
   }
 
   /** Returns the nodes of the cluster. */

@@ -1,27 +1,25 @@
-/** Deletes the keys under a prefix with the server's range deletion, and waits for it to finish. */
+/** Deletes the keys under a prefix or in a range with the server's range deletion, and waits for it to finish. */
 
 import { backoffMs } from './backoff.ts';
 import { checkOptions, shapes } from './check-options.ts';
 import type { Endpoint } from './endpoints.ts';
 import { InvalidArgument, KindredError } from './error.ts';
 import { errorOf, failureOfItem, prepared, throwIfClosed } from './failure.ts';
-import { wireRange } from './found-key.ts';
+import { confirmedRange, isBounded, type KeyRange, type WholeBucketOptions, wireRange } from './found-key.ts';
 import {
   type LongRunning,
   StartDeleteRequest,
   LongRunning_State as State,
 } from './gen/kindred/v1/operation.ts';
 import { ItemStatus } from './gen/kindred/v1/types.ts';
-import { type Key, keyBytes } from './options.ts';
+import type { Key } from './options.ts';
 import { MalformedResponse } from './results.ts';
-import type { StreamCalls } from './resumed-stream.ts';
+import { resumedStream, type StreamCalls } from './resumed-stream.ts';
 import { RetryBudget } from './retry-budget.ts';
 import { pause } from './waiting.ts';
 
 /** Options for deleting the keys under a prefix. */
-export interface DeletePrefixOptions {
-  /** Allows an empty prefix, which deletes every key. Default: false. */
-  readonly all?: boolean | undefined;
+export interface DeletePrefixOptions extends WholeBucketOptions {
   /** Works at LOCAL_QUORUM instead of EACH_QUORUM, so writes that haven't arrived from other regions survive. Default: false. */
   readonly local?: boolean | undefined;
   /** Stops waiting. The node continues the deletion. */
@@ -30,7 +28,12 @@ export interface DeletePrefixOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-/** The result of deleting the keys under a prefix. */
+/** Options for deleting the keys in a range. Set at least one bound. */
+export interface DeleteRangeOptions
+  extends Pick<KeyRange, 'start' | 'end'>,
+    Omit<DeletePrefixOptions, keyof WholeBucketOptions> {}
+
+/** The result of deleting the keys under a prefix or in a range. */
 export interface DeletePrefixResult {
   readonly deleted: number;
   /** The number of keys that were preserved because a client wrote them during the deletion. */
@@ -66,16 +69,32 @@ export async function deletePrefix(
   options: DeletePrefixOptions,
 ): Promise<DeletePrefixResult> {
   checkOptions(options, shapes.deletePrefix, true);
-  const request = prepared(true, () => {
-    const wholeBucket = keyBytes(prefix, 'prefix').length === 0;
-    if (wholeBucket && options.all !== true)
-      throw new InvalidArgument('prefix', 'must not be empty; to delete every key, pass { all: true }');
-    return StartDeleteRequest.create({
-      range: wireRange(bucket, { prefix }),
-      wholeBucket,
-      local: options.local,
-    });
-  });
+  const range = prepared(true, () => confirmedRange(bucket, prefix, options, 'delete'));
+  return await deleteKeys(calls, range, options);
+}
+
+/** Throws KindredError. */
+export async function deleteRange(
+  calls: StreamCalls,
+  bucket: string,
+  options: DeleteRangeOptions,
+): Promise<DeletePrefixResult> {
+  checkOptions(options, shapes.deleteRange, true);
+  const range = prepared(true, () => wireRange(bucket, options));
+  if (!isBounded(range)) {
+    const advice =
+      'must have a start or an end; to delete every key, call deletePrefix with an empty prefix and { all: true }';
+    throw new InvalidArgument('range', advice).toError(true);
+  }
+  return await deleteKeys(calls, { range, wholeBucket: false }, options);
+}
+
+async function deleteKeys(
+  calls: StreamCalls,
+  keys: Pick<StartDeleteRequest, 'range' | 'wholeBucket'>,
+  options: DeletePrefixOptions,
+): Promise<DeletePrefixResult> {
+  const request = StartDeleteRequest.create({ ...keys, local: options.local });
   throwIfClosed(calls.endpoints, undefined);
   const defaults = { ...calls.attempts.defaults, timeoutMs: TIMEOUT_MS_DEFAULT };
   using budget = prepared(true, () => new RetryBudget(options, defaults));
@@ -135,34 +154,41 @@ class Deletion {
         // A node limits its range deletions, so wait for an earlier one.
         const isBusy = error.reason === 'OPERATION_RUNNING';
         const isTransient = error.code === 'UNAVAILABLE' || error.reason === 'NODE_OVERLOADED';
-        if (!isBusy && !(isTransient && ++failures < this.#budget.attempts))
-          throw new KindredError(error.message, { ...error, outcome: 'NOT_APPLIED' }, { cause: error.cause });
+        if (!isBusy && !(isTransient && ++failures < this.#budget.attempts)) throw error.with('NOT_APPLIED');
       }
       await this.#pause(backoffMs(round, Math.random()));
     }
   }
 
+  /** Any node can follow the operation, but the one that runs it knows first when it ends. */
   async #finished({ endpoint, operation: first }: Started): Promise<LongRunning> {
+    if (first.state !== State.STATE_RUNNING) return first;
     let operation = first;
-    for (let polls = 1; operation.state === State.STATE_RUNNING; polls++) {
-      await this.#pause(Math.min(5 * polls, 500));
-      // Only the node that runs an operation knows its state.
-      operation = await this.#calls.attempts.run(
-        {
-          isWrite: false,
-          send: async (_, call) => operationOf(await endpoint.operation.getOperation({ id: first.id }, call)),
-        },
-        { signal: this.#signal },
-      );
+    const messages = resumedStream(
+      this.#calls,
+      { signal: this.#budget.signal },
+      (stubs, call) => stubs.operation.watchOperation({ id: first.id }, call),
+      { preferred: endpoint },
+    );
+    try {
+      for await (const message of messages) {
+        operation = operationOf(message);
+        if (operation.state !== State.STATE_RUNNING) break;
+      }
+      return operation;
+    } catch (error) {
+      throw this.#budget.isExpired ? this.#expired() : error;
     }
-    return operation;
   }
 
   async #pause(milliseconds: number): Promise<void> {
     await pause(milliseconds, this.#budget.signal);
-    if (!this.#budget.signal.aborted) return;
+    if (this.#budget.isExpired) throw this.#expired();
+  }
+
+  #expired(): KindredError {
     const failure = this.#budget.failure({ isSent: this.#hasStarted, endpoint: undefined });
-    throw errorOf(failure, { isWrite: true, requestId: undefined, attempts: 1, isUncertain: false });
+    return errorOf(failure, { isWrite: true, requestId: undefined, attempts: 1, isUncertain: false });
   }
 }
 
@@ -170,7 +196,7 @@ const ABORTED = 10;
 
 function incomplete(error: KindredError, ErrorType: typeof KindredError): KindredError {
   const cause = error.message.replace(/\.?\s*Resolution note:.*$/s, '');
-  const message = `the deletion started, but some keys may remain, so call deletePrefix again: ${cause}`;
+  const message = `the deletion started, but some keys may remain, so repeat the call: ${cause}`;
   return new ErrorType(message, { ...error, outcome: 'UNKNOWN' }, { cause: error.cause });
 }
 

@@ -15,6 +15,7 @@ import {
   Status,
 } from 'nice-grpc';
 import { Batcher } from './batcher.ts';
+import { CallWindow } from './call-window.ts';
 import { CLUSTER_HEADER, ClusterChoice, type ClusterProbe } from './cluster-choice.ts';
 import { type ConnectionProblem, connectionProblem } from './connection-problem.ts';
 import { DiscoveryStatus } from './discovery-status.ts';
@@ -22,6 +23,7 @@ import { EndpointHealth } from './ejection-policy.ts';
 import { EndpointPicker } from './failover.ts';
 import { DETAILS_TRAILER, readDetail } from './failure.ts';
 import { type BucketServiceClient, BucketServiceDefinition } from './gen/kindred/v1/bucket.ts';
+import { type HistoryServiceClient, HistoryServiceDefinition } from './gen/kindred/v1/history.ts';
 import { type KeyValueServiceClient, KeyValueServiceDefinition } from './gen/kindred/v1/kv.ts';
 import { type OperationServiceClient, OperationServiceDefinition } from './gen/kindred/v1/operation.ts';
 import {
@@ -57,12 +59,14 @@ export class Endpoint {
   readonly topology: TopologyServiceClient;
   readonly bucket: BucketServiceClient;
   readonly operation: OperationServiceClient;
+  readonly history: HistoryServiceClient;
   /** Use these connections for long-lived streams, instead of the stubs above. */
   readonly streams: StreamConnections;
   /** Renewals and releases of locks use these connections, so that they never wait behind other calls. */
   readonly leases: StreamConnections;
   readonly channel: Channel;
   readonly batcher: Batcher;
+  readonly largeWrites: CallWindow = new CallWindow('bytes');
   readonly health: EndpointHealth = new EndpointHealth();
   readonly #probes: ProbeServiceClient;
   readonly #onChange: () => void;
@@ -118,6 +122,7 @@ export class Endpoint {
     this.topology = factory.create(TopologyServiceDefinition, this.channel);
     this.bucket = factory.create(BucketServiceDefinition, this.channel);
     this.operation = factory.create(OperationServiceDefinition, this.channel);
+    this.history = factory.create(HistoryServiceDefinition, this.channel);
     this.#probes = factory.create(ProbeServiceDefinition, this.channel);
     this.#watch();
   }
@@ -491,10 +496,25 @@ export class Endpoints {
       if (signal.aborted) return 'given-up';
       const isChoosingRegion = this.#regions?.isPending === true && !this.isClosed;
       const isChoosingCluster = this.#cluster.pending(this.#probeCluster) !== undefined;
-      const mayConnect = this.#rotation.some((one) => one.connect()) || isChoosingRegion;
+      const memberMs = this.#connectToMembers();
+      const mayConnect =
+        this.#rotation.some((one) => one.connect()) || isChoosingRegion || memberMs !== undefined;
       if (!isChoosingCluster && (!mayConnect || this.#cluster.tie !== undefined)) return 'unreachable';
-      await resolvedOrAborted(changed, signal);
+      await resolvedOrAborted(changed, signal, memberMs);
     }
+  }
+
+  /**
+   * Tries the listed endpoints and then the discovered members, one at a time. Returns how long to wait for the current one, or
+   * undefined if there are no members left to try.
+   */
+  #connectToMembers(): number | undefined {
+    if (this.#byAddress.size === this.listed.length) return undefined;
+    for (const endpoint of this.#byAddress.values()) {
+      const waitMs = this.isAllowed(endpoint) ? endpoint.worthWaitingMs : 0;
+      if (waitMs > 0) return waitMs;
+    }
+    return undefined;
   }
 
   /**

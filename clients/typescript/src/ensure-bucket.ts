@@ -48,6 +48,10 @@ export interface BucketSettings {
   readonly siblingsMax?: number | undefined;
   /** The maximum size of a value, up to 1 MiB. */
   readonly valueBytesMax?: number | undefined;
+  /** The number of writes that the history of each key keeps. */
+  readonly history?: number | undefined;
+  /** How many milliseconds the history keeps a write after it has been replaced. */
+  readonly historyMs?: number | undefined;
 }
 
 interface Setting {
@@ -65,10 +69,7 @@ const table: Readonly<Record<keyof BucketSettings, Setting>> = {
     read: (bucket) => bucket.conflictPolicy,
     names: [WirePolicy, 'CONFLICT_POLICY_'],
   },
-  defaultTtlMs: {
-    key: 'ttl_ms',
-    read: ({ defaultTtl }) => defaultTtl && defaultTtl.seconds * 1000 + defaultTtl.nanos / 1e6,
-  },
+  defaultTtlMs: { key: 'ttl_ms', read: (bucket) => millisecondsOf(bucket.defaultTtl) },
   replication: { key: 'replication', read: (bucket) => bucket.replication },
   copies: { key: 'copies', read: (bucket) => copiesText(bucket.copies) || undefined },
   leaderRegion: { key: 'leader_region', read: (bucket) => bucket.leaderRegion || undefined },
@@ -88,7 +89,13 @@ const table: Readonly<Record<keyof BucketSettings, Setting>> = {
   siblingsWarn: { key: 'siblings_warn', read: (bucket) => bucket.warnSiblings },
   siblingsMax: { key: 'siblings_max', read: (bucket) => bucket.maxSiblings },
   valueBytesMax: { key: 'value_bytes_max', read: (bucket) => bucket.maxValueBytes },
+  history: { key: 'history', read: (bucket) => bucket.history },
+  historyMs: { key: 'history_ms', read: (bucket) => millisecondsOf(bucket.historyAge) },
 };
+
+function millisecondsOf(duration: Bucket['defaultTtl']): number | undefined {
+  return duration && duration.seconds * 1000 + duration.nanos / 1e6;
+}
 
 /** Changing the cluster map takes longer than a write, especially when several clients compete. */
 const TIMEOUT_MS_MIN = 30_000;
@@ -210,8 +217,7 @@ class Creation {
   }
 
   #withOutcome(error: KindredError): KindredError {
-    const outcome = this.#isUncertain || this.isCreated ? 'UNKNOWN' : 'NOT_APPLIED';
-    return new KindredError(error.message, { ...error, outcome }, { cause: error.cause });
+    return error.with(this.#isUncertain || this.isCreated ? 'UNKNOWN' : 'NOT_APPLIED');
   }
 }
 

@@ -29,7 +29,7 @@ export type ErrorReason = Exclude<
  * - `NOT_APPLIED`: the write didn't happen and never will.
  * - `UNKNOWN`: the write may have happened, or may still become visible.
  * - `NONE`: the operation was a read.
- * - `APPLIED`: the write happened. Only a {@link ConflictError} has this outcome.
+ * - `APPLIED`: the write happened. The call failed afterward, for example because it couldn't read what the write returned.
  */
 export type WriteOutcome = 'NONE' | 'NOT_APPLIED' | 'UNKNOWN' | 'APPLIED';
 
@@ -109,6 +109,13 @@ export class KindredError extends Error {
   get reason(): ErrorReason | undefined {
     return this.detail?.reason;
   }
+
+  /** Returns this error as that of a larger operation, which has its own outcome. `prefix` says what happened to that operation. */
+  with(outcome: WriteOutcome, prefix?: string): KindredError {
+    const message = prefix === undefined ? this.message : `${prefix}: ${this.message}`;
+    const safeToRetry = this.safeToRetry && outcome !== 'APPLIED';
+    return new KindredError(message, { ...this, outcome, safeToRetry }, { cause: this.cause });
+  }
 }
 
 /**
@@ -179,6 +186,19 @@ export class InvalidArgument extends Error {
       requestId: undefined,
     });
   }
+}
+
+/** Builds an error that the client detected locally. */
+export function ownError(code: StatusCode, message: string, outcome: WriteOutcome = 'NONE'): KindredError {
+  return new KindredError(message, {
+    code,
+    outcome,
+    safeToRetry: outcome !== 'APPLIED',
+    attempts: 1,
+    endpoint: undefined,
+    detail: undefined,
+    requestId: undefined,
+  });
 }
 
 /** Builds the detail for an error that the client detected locally. */

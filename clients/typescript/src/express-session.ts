@@ -7,7 +7,7 @@ import { checkAdapterOptions } from './adapter-options.ts';
 import type { Client } from './client.ts';
 import type { Context } from './context.ts';
 import { ConflictError, InvalidArgument, KindredError } from './error.ts';
-import type { KeyState } from './found-key.ts';
+import type { KeyState } from './results.ts';
 import { bucketOf } from './group.ts';
 import type { GetOptions } from './options.ts';
 import type { Resolver } from './resolver.ts';
@@ -212,7 +212,7 @@ export class KindredStore extends Store {
   override all(callback: Callback<Record<string, SessionData>>): void {
     finish(callback, async () => {
       const sessions = new Map<string, SessionData>();
-      const rows = this.#client.scanValues(this.#bucket, { ...everyVersion, prefix: this.#prefix });
+      const rows = this.#client.scanValues(this.#bucket, { ...everyVersion, prefix: this.#prefix, ungrouped: true });
       for await (const { text, state } of rows) {
         const session = text.endsWith(successorsSuffix) ? undefined : sessionOf(state);
         if (session !== undefined) sessions.set(text.slice(this.#prefix.length), session);
@@ -226,7 +226,7 @@ export class KindredStore extends Store {
     finish(callback, async () => {
       let count = 0;
       // `client.count` would include destroyed sessions that still have a sibling.
-      const options = { ...everyVersion, omitData: true, prefix: this.#prefix };
+      const options = { ...everyVersion, omitData: true, prefix: this.#prefix, ungrouped: true };
       for await (const { text, state } of this.#client.scanValues(this.#bucket, options)) {
         if (!text.endsWith(successorsSuffix) && unexpiredVersions(state).length > 0) count += 1;
       }
@@ -240,7 +240,7 @@ export class KindredStore extends Store {
       // A range deletion would skip the sessions that requests touch while it runs.
       let names: string[] = [];
       const destroyAll = (): Promise<unknown> => Promise.all(names.map((name) => this.#delete(name)));
-      for await (const { text } of this.#client.scan(this.#bucket, { prefix: this.#prefix })) {
+      for await (const { text } of this.#client.scan(this.#bucket, { prefix: this.#prefix, ungrouped: true })) {
         if (names.push(text.slice(this.#prefix.length)) < concurrencyMax) continue;
         await destroyAll();
         names = [];

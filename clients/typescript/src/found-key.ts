@@ -1,18 +1,11 @@
-/** The keys and states that scans and watches yield. */
+/** Ranges of keys, and the keys that scans and watches find in them. */
 
-import { Context } from './context.ts';
-import type { GetResponse } from './gen/kindred/v1/kv.ts';
-import {
-  type MergedValue,
-  ReadReport,
-  type Key as WireKey,
-  type KeyRange as WireKeyRange,
-} from './gen/kindred/v1/types.ts';
+import { InvalidArgument } from './error.ts';
+import type { Key as WireKey, KeyRange as WireKeyRange } from './gen/kindred/v1/types.ts';
 import { placeOf } from './group.ts';
 import { type Key, keyBytes } from './options.ts';
-import { type GetResult, getResultOf } from './results.ts';
 
-/** A range of keys in a bucket or key group. Either bound may be omitted. A range over a bucket covers only ungrouped keys. */
+/** A range of keys in a bucket or key group. A prefix or bound on a bucket selects ungrouped keys. Without one, the range covers the groups too. */
 export interface KeyRange {
   /** Includes only keys with this prefix. */
   readonly prefix?: Key | undefined;
@@ -20,16 +13,27 @@ export interface KeyRange {
   readonly start?: Key | undefined;
   /** The exclusive upper bound. */
   readonly end?: Key | undefined;
+  /** Leaves out the key groups of a whole bucket. */
+  readonly ungrouped?: boolean | undefined;
+}
+
+/** Options for a call that changes the keys under a prefix. */
+export interface WholeBucketOptions extends Pick<KeyRange, 'ungrouped'> {
+  /** Allows an empty prefix, which covers every key, including those in key groups. Default: false. */
+  readonly all?: boolean | undefined;
 }
 
 /** A key that a scan or watch returned. */
 export class FoundKey {
-  /** The key's bytes. Pass them to `get`, `delete` or any other method, with the bucket or group that was searched. */
+  /** The key's bytes. Pass them to `get`, `delete` or any other method, with the key's bucket or `bucket/group`. */
   readonly key: Uint8Array;
+  /** The key's group, if it is in one. */
+  declare readonly group?: string;
 
   constructor(key: WireKey | undefined) {
     const { buffer, byteOffset, byteLength } = key?.groupKey ?? key?.key ?? new Uint8Array();
     this.key = new Uint8Array(buffer, byteOffset, byteLength);
+    if (key?.group !== undefined && key.group.length > 0) this.group = Buffer.from(key.group).toString();
   }
 
   /** The key as UTF-8 text. */
@@ -38,34 +42,30 @@ export class FoundKey {
   }
 }
 
-/** The state of a key that holds a CRDT, such as a counter or a set. */
-export interface Merged {
-  readonly state: 'merged';
-  /** The raw value, for example `merged.count`. See `kindred-db-client/stubs/types` for its fields. */
-  readonly merged: MergedValue;
-  readonly context: Context;
-}
-
-type WithoutReport<Result> = Result extends unknown ? Omit<Result, 'report'> : never;
-
-/** The state of a key: either a `get` result without the `report` field, or a CRDT. */
-export type KeyState = WithoutReport<GetResult> | Merged;
-
-export function keyStateOf(response: GetResponse): KeyState {
-  for (const { body } of response.versions) {
-    if (body?.$case === 'merged')
-      return { state: 'merged', merged: body.value, context: Context.fromBytes(response.context) };
-  }
-  const { report: _, ...state } = getResultOf({ ...response, report: ReadReport.create() });
-  return state as KeyState;
-}
-
 /** `name` is a bucket or `bucket/group`. */
-export function wireRange(name: string, { prefix = '', start = '', end = '' }: KeyRange): WireKeyRange {
-  // If `name` has no group, send an empty group to select only ungrouped keys. Otherwise, the results would include grouped keys
-  // without saying which group they belong to.
-  const { bucket, group = new Uint8Array() } = placeOf(name);
-  return { bucket, group, prefix: keyBytes(prefix), start: keyBytes(start), end: keyBytes(end) };
+export function wireRange(name: string, range: KeyRange): WireKeyRange {
+  const { prefix = '', start = '', end = '', ungrouped = false } = range;
+  const { bucket, group = ungrouped ? new Uint8Array() : undefined } = placeOf(name);
+  const bounds = { prefix: keyBytes(prefix), start: keyBytes(start), end: keyBytes(end) };
+  // A bound selects ungrouped keys either way, but resume tokens from 0.8.0 belong to a range with an empty group.
+  return { bucket, group: group ?? (isBounded(bounds) ? new Uint8Array() : undefined), ...bounds };
+}
+
+export function isBounded({ prefix, start, end }: Omit<WireKeyRange, 'bucket'>): boolean {
+  return prefix.length + start.length + end.length > 0;
+}
+
+/** Returns the range of a call that changes keys. Throws InvalidArgument for an empty prefix that the caller hasn't confirmed. */
+export function confirmedRange(
+  name: string,
+  prefix: Key,
+  { all, ungrouped }: WholeBucketOptions,
+  verb: string,
+): { readonly range: WireKeyRange; readonly wholeBucket: boolean } {
+  const wholeBucket = keyBytes(prefix, 'prefix').length === 0;
+  if (wholeBucket && all !== true)
+    throw new InvalidArgument('prefix', `must not be empty; to ${verb} every key, pass { all: true }`);
+  return { range: wireRange(name, { prefix, ungrouped }), wholeBucket };
 }
 
 /** Encodes a resume token as text, in the format that `kindred` prints. */

@@ -6,27 +6,29 @@ export {
   type BatchStream,
   type BatchSuccess,
 } from './batch-results.ts';
-export {
-  type Bucket,
-  type BucketChange,
-  type BucketDeleteManyOptions,
-  type BucketDeleteOptions,
-  type BucketEntry,
-  type BucketEvent,
-  type BucketListOptions,
-  type BucketOptions,
-  type BucketPutIfAbsentOptions,
-  type BucketPutManyOptions,
-  type BucketPutOptions,
-  type BucketReadOptions,
-  type BucketSnapshot,
-  type BucketTouchOptions,
-  type BucketUpdateOptions,
-  type BucketWatch,
-  type BucketWatchOptions,
-  lastValue,
-  type ValueResolver,
-} from './bucket.ts';
+export { type Bucket, lastValue } from './bucket.ts';
+export type {
+  BucketChange,
+  BucketChild,
+  BucketChildrenOptions,
+  BucketDeleteManyOptions,
+  BucketDeleteOptions,
+  BucketEntry,
+  BucketEvent,
+  BucketListing,
+  BucketListOptions,
+  BucketOptions,
+  BucketPutIfAbsentOptions,
+  BucketPutManyOptions,
+  BucketPutOptions,
+  BucketReadOptions,
+  BucketSnapshot,
+  BucketTouchOptions,
+  BucketUpdateOptions,
+  BucketWatch,
+  BucketWatchOptions,
+  ValueResolver,
+} from './bucket-types.ts';
 export { BulkWriteError, type FailedKey } from './bulk-write.ts';
 export { Client, type ClientOptions } from './client.ts';
 export { bytesCodec, type Codec, textCodec } from './codec.ts';
@@ -44,7 +46,7 @@ export type {
   SharedMap,
   SharedSet,
 } from './data-types.ts';
-export type { DeletePrefixOptions, DeletePrefixResult } from './delete-prefix.ts';
+export type { DeletePrefixOptions, DeletePrefixResult, DeleteRangeOptions } from './delete-prefix.ts';
 export type { TlsOptions } from './endpoints.ts';
 export type { BucketSettings, ConflictPolicy } from './ensure-bucket.ts';
 export {
@@ -56,8 +58,20 @@ export {
   type StatusCode,
   type WriteOutcome,
 } from './error.ts';
-export type { FoundKey, KeyRange, KeyState, Merged } from './found-key.ts';
+export type { FoundKey, KeyRange } from './found-key.ts';
+export type {
+  History,
+  HistoryEntry,
+  HistoryOptions,
+  HistoryPoint,
+  RevertOptions,
+  RevertPrefixOptions,
+  RevertPrefixResult,
+  RevertResult,
+  SkippedKey,
+} from './history.ts';
 export type { Lock, LockOptions } from './lock.ts';
+export type { Mirror, MirrorEvent, MirrorOptions } from './mirror.ts';
 export type {
   BatchGetOptions,
   BatchWriteOptions,
@@ -85,6 +99,8 @@ export type {
   Conflict,
   Found,
   GetResult,
+  KeyState,
+  Merged,
   ReadReport,
   TouchResult,
   WriteOutcomeResult,
@@ -96,7 +112,10 @@ export type { KeyPlacement } from './routing.ts';
 export type {
   CountOptions,
   FoundValue,
+  GroupsOptions,
+  ListedKey,
   Scan,
+  ScanKeysOptions,
   ScanOptions,
   ScanProgress,
   ScanValuesOptions,
@@ -116,6 +135,7 @@ export type {
   CommitOptions,
   CounterBound,
   CounterUpperBound,
+  NewCount,
   Transaction,
   TransactionResult,
 } from './transaction.ts';

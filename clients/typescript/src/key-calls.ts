@@ -2,6 +2,7 @@
 
 import type { Attempts, Progress, StubCall } from './attempts.ts';
 import type { BatchKey } from './batch.ts';
+import { SMALL_BYTES_MAX } from './call-window.ts';
 import type { Endpoints } from './endpoints.ts';
 import { prepared, throwIfClosed } from './failure.ts';
 import type {
@@ -93,14 +94,16 @@ export class KeyCalls {
       throwIfClosed(endpoints, requestId, isResent);
       const isLease =
         (method === 'touch' || method === 'delete') && isLeaseCall(request as TouchRequest | DeleteRequest);
+      const valueBytes = (request as KeyWrite).value?.data.length ?? 0;
       const mayBatch =
-        !isLease && method !== 'touch' && method !== 'getWriteOutcome' && this.#mayBatch(options);
+        !isLease && method !== 'touch' && method !== 'getWriteOutcome' && this.#mayBatch(options, valueBytes);
       const position = mayBatch ? attempts.nextRunPosition() : undefined;
       return attempts.run(
         {
           isWrite,
           requestId,
           isResent,
+          isLease,
           keyWrite: isWrite ? (request as KeyWrite) : undefined,
           staysInRegion: method === 'update',
           preferred: routing.preferred(bucket, key, position, isWrite) ?? endpoints.connectedAt(position),
@@ -130,11 +133,11 @@ export class KeyCalls {
     options: CallOptions,
   ): Promise<TransactResponse> {
     const { endpoints, attempts, routing } = this.#deps;
-    const mayBatch = first !== undefined && this.#mayBatch(options);
-    const position = mayBatch ? attempts.nextRunPosition() : undefined;
     let valueBytes = 0;
     for (const { op } of request.mutations)
       if (op?.$case === 'put') valueBytes += op.value.value?.data.length ?? 0;
+    const mayBatch = first !== undefined && this.#mayBatch(options, valueBytes);
+    const position = mayBatch ? attempts.nextRunPosition() : undefined;
     const response = await attempts.run(
       {
         isWrite: true,
@@ -160,8 +163,8 @@ export class KeyCalls {
     return response;
   }
 
-  #mayBatch({ attempts = this.#deps.attempts.defaults.attempts }: CallOptions): boolean {
-    return this.#batching ?? attempts > 1;
+  #mayBatch({ attempts = this.#deps.attempts.defaults.attempts }: CallOptions, valueBytes: number): boolean {
+    return valueBytes <= SMALL_BYTES_MAX && (this.#batching ?? attempts > 1);
   }
 }
 

@@ -67,7 +67,7 @@ export class KeyvKindred extends EventEmitter {
     await clearPrefix(this.#entries, this.#keyOf(''));
   }
 
-  /** Yields the key and the serialized entry of everything in this namespace, in arbitrary order. */
+  /** Yields the key and the serialized entry of everything in this namespace. */
   async *iterator<Entry = string>(): AsyncGenerator<[string, Awaited<Entry>], void> {
     const prefix = this.#keyOf('');
     for await (const { key, value } of this.#entries.list(prefix)) {

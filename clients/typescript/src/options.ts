@@ -108,8 +108,20 @@ export interface Expiry {
 }
 
 export interface GetOptions extends ReadOptions, CallOptions {}
-export interface PutOptions extends Causality, Expiry, WriteOptions, CallOptions {}
-export interface DeleteOptions extends Causality, WriteOptions, CallOptions {}
+
+export interface PutOptions extends Causality, Expiry, WriteOptions, CallOptions {
+  /** Returns the state that the write replaces, in `previous`. This requires permission to read the key. */
+  readonly returnPrevious?: boolean | undefined;
+}
+
+export interface DeleteOptions
+  extends Causality,
+    WriteOptions,
+    CallOptions,
+    Pick<PutOptions, 'returnPrevious'> {
+  /** Also erases the key's history, for example because a secret was stored by mistake. */
+  readonly purge?: boolean | undefined;
+}
 
 /** Options for a touch. Set exactly one of `ttlMs`, `expireTime` and `never`. */
 export interface TouchOptions extends WriteOptions, CallOptions {
@@ -120,6 +132,8 @@ export interface TouchOptions extends WriteOptions, CallOptions {
   readonly expireTime?: Date | undefined;
   /** Removes the key's expiration time. */
   readonly never?: boolean | undefined;
+  /** Returns the key's state, in `current`. This requires permission to read the key. */
+  readonly returnValue?: boolean | undefined;
 }
 
 /** Options that apply to every item of a batch read. `minContext` is excluded because a context belongs to a single key. */
@@ -239,7 +253,7 @@ export function wireDuration(field: string, milliseconds: number): Duration {
   return { seconds, nanos: Math.trunc((milliseconds - seconds * 1000) * 1e6) };
 }
 
-function wireTimestamp(field: string, time: Date): Timestamp {
+export function wireTimestamp(field: string, time: Date): Timestamp {
   const milliseconds = time.getTime();
   if (Number.isNaN(milliseconds)) throw new InvalidArgument(field, 'the date is invalid');
   const seconds = Math.floor(milliseconds / 1000);
@@ -261,6 +275,16 @@ export function enumValue<Table extends Readonly<Record<string, number>>>(
   const similar = names.find((known) => known === name.toUpperCase().replaceAll('-', '_'));
   const advice = similar === undefined ? `use one of ${names.join(', ')}` : `did you mean '${similar}'?`;
   throw new InvalidArgument(field, `unknown value '${name}'; ${advice}`);
+}
+
+/** Returns the name of an enum value without its prefix, or undefined if the value is unspecified or unknown. */
+export function enumName<Name extends string>(
+  table: Readonly<Record<string, number>>,
+  prefix: string,
+  value: number,
+): Name | undefined {
+  const name = value > 0 ? Object.keys(table).find((known) => table[known] === value) : undefined;
+  return name?.slice(prefix.length) as Name | undefined;
 }
 
 function countDefined(...values: readonly unknown[]): number {

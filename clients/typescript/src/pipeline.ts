@@ -32,6 +32,7 @@ import {
   type TouchResult,
   touchResultOf,
   type WriteResult,
+  withRequestedState,
   writeResultOf,
 } from './results.ts';
 import { RetryBudget } from './retry-budget.ts';
@@ -132,9 +133,7 @@ export class Pipeline {
       $case: 'put',
       value: withinLimit(this.#requests.put(bucket, key, content, options, requestId)),
     });
-    return await this.#run(bucket, key, requestId, options, build, (response: PutResponse) =>
-      this.#seen(bucket, writeResultOf(response)),
-    );
+    return await this.#write(bucket, key, requestId, options, build);
   }
 
   /** Deletes a key, like `Client.delete`. */
@@ -145,9 +144,7 @@ export class Pipeline {
       $case: 'delete',
       value: this.#requests.delete(bucket, key, options, requestId),
     });
-    return await this.#run(bucket, key, requestId, options, build, (response: DeleteResponse) =>
-      this.#seen(bucket, writeResultOf(response)),
-    );
+    return await this.#write(bucket, key, requestId, options, build);
   }
 
   /** Changes a key's expiration time, like `Client.touch`. */
@@ -158,7 +155,22 @@ export class Pipeline {
       $case: 'touch',
       value: this.#requests.touch(bucket, key, options, requestId),
     });
-    return await this.#run(bucket, key, requestId, options, build, touchResultOf);
+    return withRequestedState(
+      await this.#run(bucket, key, requestId, options, build, touchResultOf),
+      options,
+    );
+  }
+
+  async #write(
+    bucket: string,
+    key: Key,
+    requestId: Uint8Array,
+    options: DeleteOptions,
+    build: () => Op,
+  ): Promise<WriteResult> {
+    const read = (response: PutResponse | DeleteResponse): WriteResult =>
+      this.#seen(bucket, writeResultOf(response));
+    return withRequestedState(await this.#run(bucket, key, requestId, options, build, read), options);
   }
 
   /** Waits for all operations to complete, then ends the streams. New operations fail. */

@@ -16,6 +16,10 @@ export interface ResumableStream<Message, Failure> {
   retryAfterMs(failure: Failure): number | undefined;
   /** Reports whether a quota ended the call. The timeout then starts over after the delay. */
   isOverQuota?(failure: Failure): boolean;
+  /** If true, the timeout applies only until the first message. */
+  readonly isEndless?: boolean;
+  /** Called before each attempt to resume, with the number of calls that have failed since the last message. */
+  onFailure?(failure: Failure, failures: number): void;
 }
 
 /**
@@ -31,6 +35,7 @@ export async function* reconnecting<Message, Failure>(
   signal: AbortSignal,
 ): AsyncGenerator<Message, { readonly failure: Failure; readonly failures: number }, undefined> {
   let failures = 0;
+  let resumeMs = timeoutMs;
   await stream.queue?.();
   let giveUpMs = performance.now() + timeoutMs;
   for (;;) {
@@ -42,16 +47,18 @@ export async function* reconnecting<Message, Failure>(
     }
     for await (const message of call()) {
       failures = 0;
+      if (stream.isEndless === true) resumeMs = Number.POSITIVE_INFINITY;
       yield message;
     }
     const atLeastMs = stream.retryAfterMs(failure);
+    if (atLeastMs !== undefined) stream.onFailure?.(failure, failures + 1);
     if (failures === 0 && atLeastMs !== undefined) {
       await stream.queue?.();
-      giveUpMs = performance.now() + timeoutMs;
+      giveUpMs = performance.now() + resumeMs;
     }
     failures += 1;
     const waitMs = backoffMs(failures, Math.random(), atLeastMs);
-    if (stream.isOverQuota?.(failure) === true) giveUpMs = performance.now() + waitMs + timeoutMs;
+    if (stream.isOverQuota?.(failure) === true) giveUpMs = performance.now() + waitMs + resumeMs;
     if (atLeastMs === undefined || performance.now() + waitMs >= giveUpMs) return { failure, failures };
     await pause(waitMs, signal);
   }

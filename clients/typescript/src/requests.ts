@@ -74,7 +74,8 @@ export class Requests {
       inheritsExpiry: inheritsExpiry in options || undefined,
       prefersDefaultTtl:
         (inheritsExpiry in options && options[inheritsExpiry] === 'without-default-ttl') || undefined,
-      options: this.#wireWriteOptions(bucket, options, requestId),
+      returnPrevious: options.returnPrevious,
+      options: this.wireWriteOptions(bucket, options, requestId),
     };
   }
 
@@ -82,7 +83,9 @@ export class Requests {
     return {
       key: wireKey(bucket, key),
       causality: wireCausality(options),
-      options: this.#wireWriteOptions(bucket, options, requestId),
+      returnPrevious: options.returnPrevious,
+      purge: options.purge,
+      options: this.wireWriteOptions(bucket, options, requestId),
     };
   }
 
@@ -116,7 +119,8 @@ export class Requests {
       key: wireKey(bucket, key),
       expiry: wireTouchExpiry(options),
       context: wireContext(options.context),
-      options: this.#wireWriteOptions(bucket, options, requestId),
+      returnValue: options.returnValue,
+      options: this.wireWriteOptions(bucket, options, requestId),
     };
   }
 
@@ -132,7 +136,7 @@ export class Requests {
       changes: [...changes],
       context: wireContext(undefined),
       ttl: options.ttlMs === undefined ? undefined : wireDuration('ttl', options.ttlMs),
-      options: this.#wireWriteOptions(bucket, options, requestId),
+      options: this.wireWriteOptions(bucket, options, requestId),
     };
   }
 
@@ -179,7 +183,7 @@ export class Requests {
     return this.linearizable.has(bucket) ? { onConflict, omitData } : this.#read;
   }
 
-  #wireWriteOptions(bucket: string, options: WriteOptions, requestId: Uint8Array): WireWriteOptions {
+  wireWriteOptions(bucket: string, options: WriteOptions, requestId: Uint8Array): WireWriteOptions {
     return wireWriteOptions(
       withDefaults(this.linearizable.has(bucket) ? {} : this.#write, options),
       requestId,

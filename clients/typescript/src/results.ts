@@ -1,6 +1,7 @@
 /** Converts server responses to the result types of the public API. */
 
 import { Context } from './context.ts';
+import { ownError } from './error.ts';
 import type { Timestamp } from './gen/google/protobuf/timestamp.ts';
 import {
   type DeleteResponse,
@@ -15,7 +16,7 @@ import {
   type MergedValue,
   type Dot as WireDot,
   ConsistencyLevel as WireLevel,
-  type ReadReport as WireReadReport,
+  ReadReport as WireReadReport,
   type Value as WireValue,
   type Version as WireVersion,
   type WriteReport as WireWriteReport,
@@ -92,6 +93,33 @@ export interface Absent extends ReadResult {
 /** The result of a read. */
 export type GetResult = Found | Conflict | Absent;
 
+/** The state of a key that holds a CRDT, such as a counter or a set. */
+export interface Merged {
+  readonly state: 'merged';
+  /** The raw value, for example `merged.count`. See `kindred-db-client/stubs/types` for its fields. */
+  readonly merged: MergedValue;
+  readonly context: Context;
+}
+
+type WithoutReport<Result> = Result extends unknown ? Omit<Result, 'report'> : never;
+
+/** The state of a key: either a `get` result without the `report` field, or a CRDT. */
+export type KeyState = WithoutReport<GetResult> | Merged;
+
+export function keyStateOf(response: GetResponse): KeyState {
+  for (const { body } of response.versions) {
+    if (body?.$case === 'merged')
+      return { state: 'merged', merged: body.value, context: Context.fromBytes(response.context) };
+  }
+  const { report: _, ...state } = getResultOf({ ...response, report: WireReadReport.create() });
+  return state as KeyState;
+}
+
+/** Returns the versions of a plain value, including the deletions among its siblings. */
+export function versionsOf(read: KeyState): readonly Version[] {
+  return read.state === 'conflict' ? read.versions : read.state === 'found' ? [read.version] : [];
+}
+
 /** The result of a successful put or delete. */
 export interface WriteResult {
   /** A context that covers this write and the versions that it superseded. */
@@ -106,6 +134,10 @@ export interface WriteResult {
   readonly report: WriteReport;
   /** The key's revision after this write. Undefined unless the bucket is linearizable. */
   readonly revision?: number | undefined;
+  /** The state that the write replaced. It is present if you passed `returnPrevious`. */
+  readonly previous?: KeyState | undefined;
+  /** Whether a deleted key had a value. Without `returnPrevious`, it is undefined if the node didn't read the key. */
+  readonly existed?: boolean | undefined;
 }
 
 /** The result of a touch. */
@@ -115,6 +147,8 @@ export interface TouchResult {
   readonly context: Context;
   /** Undefined if the touch wasn't applied. */
   readonly report: WriteReport | undefined;
+  /** The key's state after the touch. It is present if you passed `returnValue`. */
+  readonly current?: KeyState | undefined;
 }
 
 /** The status of an earlier write. A write that is `not-seen` may still be in flight, or may have been superseded. */
@@ -172,15 +206,33 @@ export function writeResultOf(response: PutResponse | DeleteResponse): WriteResu
     versionsHeld: response.versionsHeld,
     report: writeReportOf(response.report),
     revision: response.revision,
+    ...(response.previous && { previous: keyStateOf(response.previous) }),
+    ...('existed' in response && response.existed !== undefined && { existed: response.existed }),
   };
 }
 
+/** Returns the result of a write. Throws KindredError if it lacks the state that the options ask for. */
+export function withRequestedState<Result extends WriteResult | TouchResult>(
+  result: Result,
+  options: { readonly returnPrevious?: boolean | undefined; readonly returnValue?: boolean | undefined },
+): Result {
+  if (!(options.returnPrevious || options.returnValue) || 'previous' in result || 'current' in result)
+    return result;
+  const isApplied = !('applied' in result) || result.applied;
+  throw ownError(
+    'UNIMPLEMENTED',
+    `the write was ${isApplied ? '' : 'not '}applied, but the node did not return the key's state; upgrade all nodes to 0.9.0 or later`,
+    isApplied ? 'APPLIED' : 'NOT_APPLIED',
+  );
+}
+
 export function touchResultOf(response: TouchResponse): TouchResult {
-  const { applied, report } = response;
+  const { applied, report, current } = response;
   return {
     applied,
     context: Context.fromBytes(response.context),
     report: report === undefined ? undefined : writeReportOf(report),
+    ...(current && { current: keyStateOf(current) }),
   };
 }
 
@@ -224,10 +276,14 @@ function versionOf(version: WireVersion): Version {
 }
 
 function expireTimeOf({ expireTime }: WireVersion): Date | undefined {
-  return expireTime && new Date(microsOf(expireTime) / 1000);
+  return expireTime && dateOf(expireTime);
 }
 
-function storedValue({ data, contentType, metadata }: WireValue): Value {
+export function dateOf(time: Timestamp | undefined): Date {
+  return new Date(time === undefined ? 0 : microsOf(time) / 1000);
+}
+
+export function storedValue({ data, contentType, metadata }: WireValue): Value {
   // The decoder returns Buffers, whose methods differ subtly from Uint8Array's. Expose a plain view of the same memory.
   return new Value(new Uint8Array(data.buffer, data.byteOffset, data.byteLength), { contentType, metadata });
 }

@@ -2,6 +2,7 @@
 
 import type { Attempts, StubCall } from './attempts.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
+import type { KindredError } from './error.ts';
 import {
   alreadyClosed,
   cancelled,
@@ -31,13 +32,25 @@ export interface StreamCalls {
   readonly attempts: Attempts;
   readonly requests: Requests;
   readonly watchQueue: StartQueue;
+  /** Keeps the list of members current until the returned function is called. */
+  followMembers(bucket: string): () => void;
+}
+
+/** How a stream differs from a scan. */
+interface StreamKind {
+  /** Makes the stream a watch, which waits in this queue before it starts. */
+  readonly startQueue?: StartQueue;
+  /** Makes the stream resume for as long as it takes once it has had a message. It is called after each failed call. */
+  readonly onInterrupted?: (error: KindredError) => void;
+  /** The endpoint to call first, if it is usable. */
+  readonly preferred?: Endpoint;
 }
 
 /** Options for a scan or watch. */
 export interface StreamOptions extends Pick<CallOptions, 'signal'> {
   /**
-   * How many milliseconds to keep trying to resume an interrupted stream. The timer is reset whenever a message arrives. Default:
-   * the client's timeout.
+   * How many milliseconds to keep trying to resume an interrupted stream. The timer is reset whenever a message arrives. A watch
+   * has this limit only until its first message. Default: the client's timeout.
    */
   readonly timeoutMs?: number | undefined;
 }
@@ -55,10 +68,10 @@ const SCAN_SILENT_MS_MAX = 60_000;
  * interruption.
  */
 export async function* resumedStream<Message>(
-  { endpoints, attempts }: StreamCalls,
+  { endpoints, attempts }: Pick<StreamCalls, 'endpoints' | 'attempts'>,
   options: StreamOptions,
   open: (stubs: StreamStubs, call: StubCall) => AsyncIterable<Message>,
-  startQueue?: StartQueue,
+  { startQueue, onInterrupted, preferred }: StreamKind = {},
 ): AsyncGenerator<Message, never, undefined> {
   const { timeoutMs = attempts.defaults.timeoutMs } = options;
   const left = new AbortController();
@@ -75,10 +88,11 @@ export async function* resumedStream<Message>(
 
   async function* callOnce(connectMs: number): AsyncGenerator<Message, Failure, undefined> {
     hasDelivered = false;
-    const first = await connected(endpoints, signal, connectMs, last);
+    const isPinned = last === undefined && preferred?.isUsable === true;
+    const first = isPinned ? preferred : await connected(endpoints, signal, connectMs, last);
     const { switched, monitor } = endpoints;
     const isWatch = startQueue !== undefined;
-    if (typeof first === 'object' && (isWatch || first.streams.count > 0)) {
+    if (typeof first === 'object' && !isPinned && (isWatch || first.streams.count > 0)) {
       // Wait for the other endpoints. Otherwise, all streams would go to the node that connected first.
       for (const other of endpoints.configured) await endpoints.connectedSoon(other, signal);
     }
@@ -86,7 +100,7 @@ export async function* resumedStream<Message>(
     if (first === 'given-up') return timedOut(timeoutMs, notSent);
     if (first === 'unreachable') return noConnection(await endpoints.problems());
     if (switched.aborted) return streamEnded(first.address);
-    const endpoint = endpoints.leastLoaded(first, tried, isWatch);
+    const endpoint = isPinned ? first : endpoints.leastLoaded(first, tried, isWatch);
     last = endpoint;
     tried.add(endpoint);
     let call: StubCall | undefined;
@@ -120,8 +134,12 @@ export async function* resumedStream<Message>(
     }
   }
 
+  const errorFor = (failure: Failure, failures: number): KindredError =>
+    errorOf(failure, { isWrite: false, requestId: undefined, attempts: failures, isUncertain: false });
   const stream = {
     open: callOnce,
+    isEndless: onInterrupted !== undefined,
+    onFailure: (failure: Failure, failures: number) => onInterrupted?.(errorFor(failure, failures)),
     isOverQuota,
     queue: async (): Promise<void> => {
       leaveQueue?.();
@@ -136,7 +154,7 @@ export async function* resumedStream<Message>(
   };
   try {
     const { failure, failures } = yield* reconnecting(stream, timeoutMs, signal);
-    throw errorOf(failure, { isWrite: false, requestId: undefined, attempts: failures, isUncertain: false });
+    throw errorFor(failure, failures);
   } finally {
     leaveQueue?.();
     left.abort();

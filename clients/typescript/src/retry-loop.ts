@@ -18,6 +18,8 @@ export interface ResendRules {
   readonly valueBytes?: number;
   /** True for a write that is safe to resend while an earlier attempt is in flight. */
   readonly isIdempotent?: boolean;
+  /** True for the renewal or release of a lock. It doesn't wait for a probe, which could be stuck behind the client's other calls. */
+  readonly isLease?: boolean;
   /** The endpoint that every attempt calls. The operation fails if that endpoint is unresponsive. */
   readonly only?: Monitored | undefined;
 }
@@ -65,14 +67,14 @@ export interface Transport<Endpoint, Result, Failure> {
    * Returns undefined if the attempt may start at once. Otherwise, waits until the endpoint has room for it, and resolves with
    * undefined if the call should choose again.
    */
-  enter?(endpoint: Endpoint): Promise<Chosen<Endpoint, Failure> | undefined> | undefined;
+  enter?(endpoint: Endpoint, valueBytes: number): Promise<Chosen<Endpoint, Failure> | undefined> | undefined;
   /** Returns true if no attempt follows this one, which must therefore run to its end. */
   isLast(attempt: number): boolean;
   send(endpoint: Endpoint, progress: Progress): Promise<Outcome<Result, Failure>>;
   /** Makes the current `send` fail, because its endpoint is unresponsive. */
   abandon(): void;
   /** Called after each attempt, even if it found no endpoint. */
-  attemptEnded?(): void;
+  attemptEnded?(hasSucceeded: boolean): void;
   isLateWrite(failure: Failure): boolean;
   mayBeApplied(failure: Failure): boolean;
   /**
@@ -111,13 +113,14 @@ export async function retried<Endpoint extends Monitored, Result, Failure>(
       endpoint = chosen.endpoint;
       if (
         isWrite &&
+        rules.isLease !== true &&
         monitor?.isUnchecked(endpoint, valueBytes) &&
         !(await transport.passesProbe(endpoint, monitor))
       )
         continue;
       if (staysInRegion === true && origin !== undefined) endpoint = await transport.near(origin, endpoint);
       if (endpoint === undefined) continue;
-      const waiting = transport.enter?.(endpoint);
+      const waiting = transport.enter?.(endpoint, valueBytes);
       const admitted = waiting === undefined ? { kind: 'endpoint' as const, endpoint } : await waiting;
       if (admitted === undefined) continue;
       chosen = admitted;
@@ -138,7 +141,7 @@ export async function retried<Endpoint extends Monitored, Result, Failure>(
         monitor?.end(flight, outcome?.kind === 'succeeded');
       }
     }
-    transport.attemptEnded?.();
+    transport.attemptEnded?.(outcome.kind === 'succeeded');
     if (outcome.kind === 'succeeded') return outcome.value;
     const { failure } = outcome;
     const mayBeApplied = transport.mayBeApplied(failure);

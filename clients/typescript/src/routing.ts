@@ -138,6 +138,8 @@ export class Routing {
   readonly mode: RoutingMode;
   /** Identifies the period in one cluster and region for which the tables were fetched. A table lists only that region's replicas. */
   #switched: AbortSignal;
+  /** One of the members that the cluster has offered. It proves that the listed endpoints aren't proxies. */
+  #offered: PlacementNode | undefined;
   #misses = 0;
   #linearizableWrites = 0;
   #cursor = 0;
@@ -157,10 +159,7 @@ export class Routing {
    */
   preferred(bucket: string, key: Key, position?: number, isWrite = false): Endpoint | undefined {
     if (this.mode === 'round-robin') return undefined;
-    if (this.#switched !== this.#endpoints.switched) {
-      this.#switched = this.#endpoints.switched;
-      this.#buckets.clear();
-    }
+    this.#forgetIfSwitched();
     if (this.mode === 'auto') return this.#member(bucket, key, position, isWrite);
     const known = this.#bucket(bucket);
     if (known.table === undefined) {
@@ -203,6 +202,28 @@ export class Routing {
     if (known.table === undefined)
       throw new Error("this client does not support the cluster's placement scheme");
     return known.table.place(bucket, key);
+  }
+
+  /**
+   * Fetches a bucket's table, and adds the members that calls can fall back on. Returns false if the cluster offers none. The nodes
+   * in `down` keep their known identities, because the table has no valid ones for them. Throws KindredError.
+   */
+  async learnMembers(bucket: string, down: readonly string[]): Promise<boolean> {
+    this.#forgetIfSwitched();
+    const known = this.#bucket(bucket);
+    // A fetch in flight may predate the change that the caller has seen.
+    await known.fetching;
+    await this.#fetch(known, { signal: AbortSignal.any([this.#endpoints.closing]) });
+    if (this.#switched !== this.#endpoints.switched) return true;
+    for (const node of known.table?.nodes ?? []) if (!down.includes(node.id)) this.#permitted(node);
+    return known.table !== undefined && (known.table.discovers || this.mode === 'direct');
+  }
+
+  #forgetIfSwitched(): void {
+    if (this.#switched === this.#endpoints.switched) return;
+    this.#switched = this.#endpoints.switched;
+    this.#buckets.clear();
+    this.#offered = undefined;
   }
 
   /** Picks among the connected candidates, in round-robin order so that a hot key doesn't load one node. */
@@ -279,10 +300,8 @@ export class Routing {
     const { bucket } = known;
     const startMs = performance.now();
     const listed = this.#endpoints.configured.map(({ address }) => address);
-    const request = { bucket, endpoints: this.mode === 'auto' ? listed : [] };
     known.refreshMs = startMs + (this.mode === 'auto' ? FAILED_LOOKUP_PAUSE_MS : REFRESH_MS_MIN);
-    known.fetching ??= this.#attempts
-      .run({ isWrite: false, send: ({ topology }, call) => topology.getPlacement(request, call) }, options)
+    known.fetching ??= this.#placement(bucket, listed, options)
       .then(async (response) => {
         if (this.mode === 'auto') this.#endpoints.discovery.fetched(response);
         const fetched = await PlacementTable.of(response);
@@ -297,6 +316,22 @@ export class Routing {
         known.fetching = undefined;
       });
     return known.fetching;
+  }
+
+  async #placement(bucket: string, listed: string[], options: CallOptions): Promise<GetPlacementResponse> {
+    const ask = (endpoints: string[]): Promise<GetPlacementResponse> =>
+      this.#attempts.run(
+        { isWrite: false, send: ({ topology }, call) => topology.getPlacement({ bucket, endpoints }, call) },
+        options,
+      );
+    if (this.mode !== 'auto') return await ask([]);
+    const response = await ask(listed);
+    const offered = response.nodes.find(({ identity }) => identity !== undefined);
+    this.#offered = offered ?? this.#offered;
+    if (offered !== undefined || this.#offered === undefined) return response;
+    // A listed node has left the cluster, which now takes its address for a proxy.
+    const members = response.nodes.filter(({ region }) => region === this.#offered?.region);
+    return members.length === 0 ? response : await ask(members.map(({ address }) => address));
   }
 }
 

@@ -1,22 +1,15 @@
 import { checkOptions, shapes } from './check-options.ts';
-import { InvalidArgument } from './error.ts';
+import { InvalidArgument, ownError } from './error.ts';
 import { prepared } from './failure.ts';
-import {
-  FoundKey,
-  type KeyRange,
-  type KeyState,
-  keyStateOf,
-  tokenBytes,
-  tokenText,
-  wireRange,
-} from './found-key.ts';
+import { FoundKey, type KeyRange, tokenBytes, tokenText, wireRange } from './found-key.ts';
 import {
   ScanRequest_Content as Content,
   GetResponse,
   type ScanRequest,
   type ScanRow,
 } from './gen/kindred/v1/kv.ts';
-import type { ConflictMode, ReadOptions } from './options.ts';
+import { type ConflictMode, type Key, keyBytes, type ReadOptions } from './options.ts';
+import { type KeyState, keyStateOf } from './results.ts';
 import { resumedStream, type StreamCalls, type StreamOptions } from './resumed-stream.ts';
 
 /** Options for a count: the key range and the consistency level. */
@@ -29,11 +22,20 @@ export interface CountOptions
 export interface ScanOptions extends CountOptions {
   /** The maximum number of keys to return. */
   readonly limit?: number | undefined;
-  /** Returns keys in descending order. Requires a key group, because keys are sorted only within a group. */
+  /** Returns keys in descending order. */
   readonly reverse?: boolean | undefined;
   /** Resumes an earlier scan of the same keys. Pass that scan's {@link Scan.resumeToken}. */
   readonly resumeToken?: string | undefined;
 }
+
+/** Options for a scan that yields only keys. */
+export interface ScanKeysOptions extends ScanOptions {
+  /** Lists one level of a tree. The keys that are the same up to the first delimiter after the prefix form one folder. */
+  readonly delimiter?: Key | undefined;
+}
+
+/** Options for listing the key groups of a bucket. */
+export interface GroupsOptions extends Omit<ScanOptions, keyof KeyRange | 'reverse'> {}
 
 /** Options for a scan that yields values. */
 export interface ScanValuesOptions extends ScanOptions {
@@ -52,6 +54,16 @@ export interface ScanProgress {
   readonly bytes: number;
 }
 
+/** A key or a folder that a scan returned. A folder's key ends with the delimiter, or is empty if the folder is a key group. */
+export class ListedKey extends FoundKey {
+  readonly isFolder: boolean;
+
+  constructor({ key, folder = false }: ScanRow) {
+    super(key);
+    this.isFolder = folder;
+  }
+}
+
 /** A key that a scan returned, with its state. */
 export class FoundValue extends FoundKey {
   readonly state: KeyState;
@@ -63,8 +75,8 @@ export class FoundValue extends FoundKey {
 }
 
 /**
- * A scan, to be consumed with `for await`. It yields each key once. The keys of a group arrive in byte order, and other keys in
- * arbitrary order. The scan reads only as fast as the loop consumes keys. If you iterate again, the scan resumes from {@link
+ * A scan, to be consumed with `for await`. It yields each key once, in byte order. In a whole bucket, the key groups follow the
+ * ungrouped keys. The scan reads only as fast as the loop consumes keys. If you iterate again, the scan resumes from {@link
  * resumeToken}. Throws KindredError.
  */
 export class Scan<Row> implements AsyncIterable<Row> {
@@ -140,9 +152,25 @@ export class Scan<Row> implements AsyncIterable<Row> {
   }
 }
 
-export function scanKeys(calls: StreamCalls, bucket: string, options: ScanOptions): Scan<FoundKey> {
+export function scanKeys(calls: StreamCalls, bucket: string, options: ScanKeysOptions): Scan<ListedKey> {
   const request = requestOf(calls, bucket, Content.CONTENT_KEYS, options);
-  return new Scan(calls, options, request, ({ key }) => new FoundKey(key));
+  return new Scan(calls, options, request, (row) => {
+    const listed = new ListedKey(row);
+    if (!belongsInFolder(listed, request)) return listed;
+    throw ownError('UNIMPLEMENTED', 'the node ignored the delimiter; upgrade all nodes to 0.9.0 or later');
+  });
+}
+
+function belongsInFolder({ key, group, isFolder }: ListedKey, { range, delimiter }: ScanRequest): boolean {
+  if (isFolder || delimiter === undefined || delimiter.length === 0) return false;
+  if (group !== undefined && range?.group === undefined) return true;
+  return Buffer.from(key).includes(Buffer.from(delimiter), range?.prefix.length);
+}
+
+export function scanGroups(calls: StreamCalls, bucket: string, options: GroupsOptions): Scan<string> {
+  checkOptions(options, shapes.groups, false);
+  const request = requestOf(calls, bucket, Content.CONTENT_GROUPS, options);
+  return new Scan(calls, options, request, ({ key }) => new FoundKey(key).group ?? '');
 }
 
 export function scanValues(calls: StreamCalls, bucket: string, options: ScanValuesOptions): Scan<FoundValue> {
@@ -161,10 +189,10 @@ function requestOf(
   { requests }: StreamCalls,
   bucket: string,
   content: Content,
-  options: ScanValuesOptions,
+  options: ScanValuesOptions & ScanKeysOptions,
 ): ScanRequest {
-  checkOptions(options, shapes.scan, false);
-  const { limit, reverse = false, resumeToken } = options;
+  checkOptions(options, content === Content.CONTENT_KEYS ? shapes.scanKeys : shapes.scan, false);
+  const { limit, reverse = false, resumeToken, delimiter } = options;
   return prepared(false, () => {
     if (limit !== undefined && !(Number.isSafeInteger(limit) && limit > 0))
       throw new InvalidArgument('limit', 'must be a positive integer');
@@ -176,6 +204,7 @@ function requestOf(
       limit: limit ?? 0,
       reverse,
       rowTokens: true,
+      delimiter: delimiter === undefined ? undefined : keyBytes(delimiter, 'delimiter'),
     };
   });
 }

@@ -13,10 +13,12 @@ import { errorOf, notSent, prepared } from './failure.ts';
 import { recordKeyOf } from './group.ts';
 import {
   type CallOptions,
-  type Expiry,
+  type Causality,
+  type DeleteOptions,
   type GetOptions,
   type Key,
   keyBytes,
+  type PutOptions,
   type TouchOptions,
   type WriteOptions,
 } from './options.ts';
@@ -39,8 +41,8 @@ export type SessionClient = Pick<Client, 'get' | 'put' | 'delete' | 'touch' | 'u
 
 /** The options of a session's operations match the client's, except that the session supplies the context. */
 export interface SessionGetOptions extends Omit<GetOptions, 'minContext'> {}
-export interface SessionPutOptions extends Expiry, WriteOptions, CallOptions {}
-export interface SessionDeleteOptions extends WriteOptions, CallOptions {}
+export interface SessionPutOptions extends Omit<PutOptions, keyof Causality> {}
+export interface SessionDeleteOptions extends Omit<DeleteOptions, keyof Causality> {}
 export interface SessionTouchOptions extends Omit<TouchOptions, 'context'> {}
 
 type SessionCallOptions = CallOptions & Pick<WriteOptions, 'requestId'>;

@@ -5,7 +5,9 @@
 
 import { connectivityState } from '@grpc/grpc-js';
 import { type Channel, createClient } from 'nice-grpc';
+import { type HistoryServiceClient, HistoryServiceDefinition } from './gen/kindred/v1/history.ts';
 import { type KeyValueServiceClient, KeyValueServiceDefinition } from './gen/kindred/v1/kv.ts';
+import { type OperationServiceClient, OperationServiceDefinition } from './gen/kindred/v1/operation.ts';
 import { type TopologyServiceClient, TopologyServiceDefinition } from './gen/kindred/v1/topology.ts';
 import { type WatchServiceClient, WatchServiceDefinition } from './gen/kindred/v1/watch.ts';
 import { whenResolved } from './pending-connections.ts';
@@ -15,6 +17,8 @@ export interface StreamStubs {
   readonly keyValue: KeyValueServiceClient;
   readonly topology: TopologyServiceClient;
   readonly watch: WatchServiceClient;
+  readonly history: HistoryServiceClient;
+  readonly operation: OperationServiceClient;
 }
 
 interface Connection {
@@ -94,6 +98,8 @@ export class StreamConnections {
       keyValue: createClient(KeyValueServiceDefinition, channel),
       topology: createClient(TopologyServiceDefinition, channel),
       watch: createClient(WatchServiceDefinition, channel),
+      history: createClient(HistoryServiceDefinition, channel),
+      operation: createClient(OperationServiceDefinition, channel),
     };
     const connection: Connection = { channel, stubs, streams: 0, idleTimer: undefined };
     this.#usable.add(connection);

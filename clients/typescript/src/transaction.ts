@@ -7,7 +7,7 @@ import { type Condition, wireCondition } from './condition.ts';
 import { integerOf } from './data-types.ts';
 import { InvalidArgument, KindredError } from './error.ts';
 import { prepared, throwIfClosed } from './failure.ts';
-import { type KeyState, keyStateOf } from './found-key.ts';
+import { FoundKey } from './found-key.ts';
 import {
   type Check,
   DeleteRequest,
@@ -29,6 +29,7 @@ import {
   wireWriteOptions,
 } from './options.ts';
 import { requestIdOf } from './requests.ts';
+import { type KeyState, keyStateOf } from './results.ts';
 import type { StreamCalls } from './resumed-stream.ts';
 import type { ValueLike } from './value.ts';
 
@@ -61,6 +62,16 @@ export interface TransactionResult {
   readonly revisions: readonly number[];
   /** True if this is the outcome of an earlier attempt with the same request ID. */
   readonly replayed: boolean;
+  /** The new count of each counter that the transaction changed, in order. It omits the keys that you may not read. */
+  readonly counts: readonly NewCount[];
+}
+
+/** The count of a counter after a transaction. */
+export interface NewCount {
+  /** The key, decoded as UTF-8. */
+  readonly key: string;
+  readonly path: readonly string[];
+  readonly count: bigint;
 }
 
 /** The server's limit on the keys in one call. */
@@ -187,12 +198,17 @@ export class Transaction<T> {
       options: { ...wireWriteOptions({}, requestId), requestIdGenerated: isGenerated || undefined },
       lease: this.#attachments?.leaseFor(this.#mutations, this.#calls),
     };
-    const { applied, failedCheck, revisions, replayed } = await this.#keyCalls.transact(
+    const { applied, failedCheck, revisions, replayed, ...response } = await this.#keyCalls.transact(
       request,
       this.#firstWritten,
       options,
     );
-    return { applied, failedCheck, revisions, replayed };
+    const counts = response.counts.map(({ mutation, path, value }) => ({
+      key: new FoundKey(request.mutations[mutation]?.op?.value.key).text,
+      path,
+      count: BigInt(value),
+    }));
+    return { applied, failedCheck, revisions, replayed, counts };
   }
 
   #write(key: Key, build: (key: WireKey) => Mutation['op']): this {

@@ -22,7 +22,7 @@ import {
   type WriteOptions,
 } from './options.ts';
 import type { Resolver } from './resolver.ts';
-import type { GetResult, WriteResult } from './results.ts';
+import { type GetResult, versionsOf, type WriteResult } from './results.ts';
 import type { Place, UpdateQueue } from './update-queue.ts';
 import { Value, type ValueLike } from './value.ts';
 import type { Dot, Version } from './version.ts';
@@ -36,7 +36,7 @@ export type Change = ValueLike | typeof deletion | undefined;
 
 /**
  * Computes a change from the current value, which is `undefined` if the key is absent. If another writer wins the race and the
- * change was definitely not applied, the function is called again with the new value.
+ * change was definitely not applied, the function is called again with the new value. So it is if the value expires during the update.
  */
 export type UpdateFunction = (current: Value | undefined) => Change | Promise<Change>;
 
@@ -132,6 +132,7 @@ class Update {
   async run(change: UpdateFunction, place: Place): Promise<UpdateResult> {
     let lost: ConflictError | undefined;
     for (;;) {
+      const readAtMs = Date.now();
       let found: GetResult;
       try {
         found = await this.#read(this.#options.read?.minContext);
@@ -146,19 +147,32 @@ class Update {
         return { value: current, context: found.context, versionsHeld: versionsOf(found).length };
       }
       const value = changed === deletion ? undefined : Value.of(changed);
+      const expiry = this.#expiry(found);
+      const endsAtMs =
+        value !== undefined && inheritsExpiry in expiry ? expiry.expireTime?.getTime() : undefined;
+      // If the time had passed before the read, the client's clock is ahead, and says nothing about the value.
+      const hasExpired = (): boolean =>
+        endsAtMs !== undefined && readAtMs < endsAtMs && endsAtMs <= Date.now();
+      if (hasExpired()) continue;
       if (lost !== undefined && this.#deadlineMs - performance.now() < retryMsMin) throw lost;
       this.#attempts += 1;
       let written: WriteResult;
       try {
-        written = await this.#write(value, found.context, this.#expiry(found));
+        written = await this.#write(value, found.context, expiry);
       } catch (error) {
         if (!isLostRace(error) && !isFinalConflict(error, found)) throw error;
         lost = this.#lost(found, error);
         if (this.#attempts >= this.#attemptsMax || !(await this.#pause())) throw lost;
         continue;
       }
+      if (hasExpired() && (await this.#isGone(written))) continue;
       return await this.#resolveSiblings(value, written);
     }
+  }
+
+  /** Reports whether a write has expired with the value that it replaced. A touch or the bucket's default TTL may have saved it. */
+  async #isGone({ context }: WriteResult): Promise<boolean> {
+    return (await this.#afterWrite([], context, () => this.#read(context)))?.state === 'absent';
   }
 
   /**
@@ -325,10 +339,6 @@ function isFinalConflict(error: unknown, found: GetResult): boolean {
 /** Reports whether the vector clock covers the dot. */
 function covers(clock: readonly Dot[], { replica, epoch, counter }: Dot): boolean {
   return clock.some((seen) => seen.replica === replica && seen.epoch === epoch && seen.counter >= counter);
-}
-
-function versionsOf(found: GetResult): readonly Version[] {
-  return found.state === 'conflict' ? found.versions : found.state === 'found' ? [found.version] : [];
 }
 
 async function resolved(found: GetResult, resolver: AsyncResolver | undefined): Promise<Value | undefined> {

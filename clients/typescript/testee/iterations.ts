@@ -1,10 +1,10 @@
 /** The scans and watches that the runner has started and consumes on demand. */
 
-import type { Client, KeyState, WatchEvent } from '../src/index.ts';
-import { bytes, getResultJson, type Json, readOptions, UnknownRequest } from './json.ts';
+import type { Client, FoundKey, KeyRange, KeyState, WatchEvent } from '../src/index.ts';
+import { base64, bytes, type Json, keyStateJson, readOptions, UnknownRequest } from './json.ts';
 
 interface Iteration {
-  readonly source: { readonly resumeToken: string };
+  readonly source: { readonly resumeToken: string; readonly disconnectedSince?: Date | undefined };
   readonly items: AsyncIterator<Json>;
   /** The items yielded so far. */
   readonly given: Json[];
@@ -14,12 +14,15 @@ export class Iterations {
   readonly #iterations = new Map<string, Iteration>();
 
   scan(client: Client, request: Json): Json {
-    const { bucket = 'default', limit, reverse, resumeToken, read, scan } = request;
+    const { bucket = 'default', limit, reverse, resumeToken, read, scan, delimiter } = request;
     const how = { ...readOptions(read), onConflict: undefined };
     const options = { ...rangeOf(request), ...how, limit, reverse, resumeToken };
-    if (request['values'])
-      this.#begin(scan, client.scanValues(bucket, options), ({ key, state }) => keyJson(key, state));
-    else this.#begin(scan, client.scan(bucket, options), ({ key }) => keyJson(key, undefined));
+    if (request['values']) this.#begin(scan, client.scanValues(bucket, options), keyJson);
+    else
+      this.#begin(scan, client.scan(bucket, { ...options, delimiter }), (row) => ({
+        ...keyJson(row),
+        folder: row.isFolder,
+      }));
     return {};
   }
 
@@ -28,7 +31,7 @@ export class Iterations {
     const target = key === undefined ? rangeOf(request) : { key: bytes(key) };
     const changes = client.watch(bucket, { ...target, includeCurrent, reportExpiry, resumeToken });
     this.#begin(watch, changes, (event: WatchEvent) =>
-      event.kind === 'change' ? { kind: 'change', ...keyJson(event.key, event.state) } : event,
+      event.kind === 'change' ? { kind: 'change', ...keyJson(event) } : event,
     );
     return {};
   }
@@ -44,6 +47,10 @@ export class Iterations {
       else given.push(next.value);
     }
     return { items: given, isDone, resumeToken: source.resumeToken };
+  }
+
+  connected(request: Json): Json {
+    return { connected: this.#named(request).source.disconnectedSince === undefined };
   }
 
   async leave(request: Json): Promise<Json> {
@@ -81,30 +88,21 @@ export async function getTogether(client: Client, { bucket, keys }: Json): Promi
   );
   return {
     results: states.map((read) =>
-      read.state === 'merged' ? { count: read.merged.count } : getResultJson({ ...read, report: noReport }),
+      read.state === 'merged' ? { count: read.merged.count } : keyStateJson(read),
     ),
   };
 }
 
-function rangeOf({ prefix, start, end }: Json): Readonly<Record<string, Uint8Array | undefined>> {
+export async function groups(client: Client, { bucket }: Json, signal: AbortSignal): Promise<Json> {
+  return { groups: await Array.fromAsync(client.groups(bucket, { signal })) };
+}
+
+export function rangeOf({ prefix, start, end, ungrouped }: Json): KeyRange {
   const bound = (text: string | undefined): Uint8Array | undefined =>
     text === undefined ? undefined : bytes(text);
-  return { prefix: bound(prefix), start: bound(start), end: bound(end) };
+  return { prefix: bound(prefix), start: bound(start), end: bound(end), ungrouped };
 }
 
-function keyJson(key: Uint8Array, state: KeyState | undefined): Json {
-  const json = { key: Buffer.from(key).toString('base64') };
-  if (state === undefined) return json;
-  if (state.state === 'merged') return { ...json, state: 'MERGED' };
-  return { ...json, ...getResultJson({ ...state, report: noReport }) };
+function keyJson({ key, group, state }: FoundKey & { readonly state?: KeyState }): Json {
+  return { key: base64(key), group, ...(state && keyStateJson(state)) };
 }
-
-const noReport = {
-  achieved: undefined,
-  replicasAsked: 0,
-  replicasAnswered: 0,
-  replicasAgreed: 0,
-  repairStarted: false,
-  coordinator: '',
-  topologyEpoch: 0,
-};

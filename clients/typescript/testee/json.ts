@@ -3,14 +3,17 @@
  * strings.
  */
 
-import type { Mutation } from '../src/index.ts';
+import type { HistoryPoint, Mutation } from '../src/index.ts';
 import {
   ConflictError,
   Context,
   type Dot,
   type GetResult,
+  type KeyState,
   KindredError,
+  type Merged,
   type ReadReport,
+  type TouchResult,
   Value,
   type Version,
   type WriteReport,
@@ -31,7 +34,7 @@ export function bytes(base64: string): Uint8Array {
   return new Uint8Array(Buffer.from(base64, 'base64'));
 }
 
-function base64(data: Uint8Array): string {
+export function base64(data: Uint8Array): string {
   return Buffer.from(data).toString('base64');
 }
 
@@ -99,7 +102,16 @@ export function mutation(json: Json): Mutation {
 }
 
 export function touchOptions(json: Json): TouchOptions {
-  return { ...moment(json), never: json['never'], context: context(json['context']) };
+  return {
+    ...moment(json),
+    never: json['never'],
+    context: context(json['context']),
+    returnValue: json['returnValue'],
+  };
+}
+
+export function point(json: Json | undefined): HistoryPoint | undefined {
+  return json && (json['version'] ?? new Date(Number(json['timeMs'])));
 }
 
 function moment(json: Json): Pick<Expiry, 'ttlMs' | 'expireTime'> {
@@ -110,16 +122,20 @@ function moment(json: Json): Pick<Expiry, 'ttlMs' | 'expireTime'> {
   };
 }
 
-export function getResultJson(result: GetResult): Json {
+export function getResultJson(result: Exclude<KeyState, Merged> & Partial<Pick<GetResult, 'report'>>): Json {
   const versions =
     result.state === 'found' ? [result.version] : result.state === 'conflict' ? result.versions : [];
   return {
     state: result.state.toUpperCase(),
     versions: versions.map(versionJson),
     context: contextJson(result.context),
-    report: readReportJson(result.report),
+    report: result.report && readReportJson(result.report),
     ...revisionJson(result.revision),
   };
+}
+
+export function keyStateJson(state: KeyState): Json {
+  return state.state === 'merged' ? { state: 'MERGED' } : getResultJson(state);
 }
 
 export function writeResultJson(result: WriteResult): Json {
@@ -128,6 +144,8 @@ export function writeResultJson(result: WriteResult): Json {
     dot: dotJson(result.dot),
     versionsHeld: result.versionsHeld,
     report: writeReportJson(result.report),
+    previous: result.previous && keyStateJson(result.previous),
+    existed: result.existed,
     ...revisionJson(result.revision),
   };
 }
@@ -136,14 +154,11 @@ function revisionJson(revision: number | undefined): Json {
   return revision === undefined ? {} : { revision: String(revision) };
 }
 
-export function touchResultJson(result: {
-  readonly applied: boolean;
-  readonly context: Context;
-  readonly report: WriteReport | undefined;
-}): Json {
+export function touchResultJson(result: TouchResult): Json {
   const { applied, report } = result;
   return {
     applied,
+    current: result.current && keyStateJson(result.current),
     context: contextJson(result.context),
     ...(report !== undefined && { report: writeReportJson(report) }),
   };

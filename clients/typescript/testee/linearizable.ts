@@ -74,7 +74,11 @@ export class Locks {
       else transaction.within(action.bucket);
     }
     const result = await transaction.commit({ requestId: writeOptions(request['write']).requestId, signal });
-    return { ...result, failedCheck: result.failedCheck ?? -1 };
+    return {
+      ...result,
+      failedCheck: result.failedCheck ?? -1,
+      counts: result.counts.map(({ count }) => String(count)),
+    };
   }
 
   held(request: Json): Json {

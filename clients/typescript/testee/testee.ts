@@ -1,11 +1,13 @@
 /** Executes the conformance runner's requests with the client. */
 
+import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { InvalidArgument } from '../src/error.ts';
 import {
   type BatchResult,
   Client,
   type GetResult,
+  type KindredError,
   type Pipeline,
   type Session,
   type TlsOptions,
@@ -13,7 +15,8 @@ import {
   type WriteResult,
 } from '../src/index.ts';
 import { Adding } from './adding.ts';
-import { count, getTogether, Iterations } from './iterations.ts';
+import { history, revert, revertPrefix } from './history.ts';
+import { count, getTogether, groups, Iterations, rangeOf } from './iterations.ts';
 import {
   bytes,
   causality,
@@ -35,6 +38,7 @@ import {
 } from './json.ts';
 import { compareAndDelete, compareAndSet, Locks } from './linearizable.ts';
 import { merge } from './merge.ts';
+import { Mirrors } from './mirrors.ts';
 import { ensureBucket, holdWatches, typed } from './typed.ts';
 import { changeOf, paused, resolverOf } from './updates.ts';
 
@@ -62,6 +66,7 @@ export class Testee {
   readonly #pipelines = new Map<string, Pipeline>();
   readonly #locks = new Locks();
   readonly #iterations = new Iterations();
+  readonly #mirrors = new Mirrors();
   readonly #adding = new Adding();
   readonly #handlers: Readonly<Record<string, Handler>> = {
     hello: () => ({ language: 'typescript', version: '0.9.0', features: [] }),
@@ -99,11 +104,23 @@ export class Testee {
     holdWatches: (request) => holdWatches(this.#client(request), request),
     typed: (request, signal) => typed(this.#client(request), request, signal),
     ensureBucket: (request, signal) => ensureBucket(this.#client(request), request, signal),
-    leave: (request) => this.#iterations.leave(request),
+    leave: (request) =>
+      'mirror' in request ? this.#mirrors.close(request) : this.#iterations.leave(request),
+    connected: (request) => this.#iterations.connected(request),
+    mirror: (request, signal) => this.#mirrors.open(this.#client(request), request, signal),
+    mirrored: (request) => this.#mirrors.read(request),
+    groups: (request, signal) => groups(this.#client(request), request, signal),
+    history: (request, signal) => history(this.#client(request), request, signal),
+    revert: (request, signal) => revert(this.#client(request), request, signal),
+    revertPrefix: (request, signal) => revertPrefix(this.#client(request), request, signal),
+    burst: (request) => burst(this.#client(request), request),
     count: (request, signal) => count(this.#client(request), request, signal),
-    deletePrefix: async (request, signal) => ({
-      ...(await this.#client(request).deletePrefix(request['bucket'], bytes(request['prefix']), { signal })),
-    }),
+    deletePrefix: (request, signal) => {
+      const { bucket, prefix = '', all, ungrouped } = request;
+      return this.#client(request).deletePrefix(bucket, bytes(prefix), { all, ungrouped, signal });
+    },
+    deleteRange: (request, signal) =>
+      this.#client(request).deleteRange(request['bucket'], { ...rangeOf(request), signal }),
   };
 
   /** Returns the `ok` field of the response. A thrown error becomes its `error` field. */
@@ -253,6 +270,7 @@ function put(store: Store, request: Json, signal: AbortSignal): Promise<WriteRes
     ...causality(request),
     ...expiry(request),
     ...writeOptions(write),
+    returnPrevious: request['returnPrevious'],
     signal,
   });
   // A program may reuse its buffers as soon as the call returns.
@@ -262,8 +280,28 @@ function put(store: Store, request: Json, signal: AbortSignal): Promise<WriteRes
 }
 
 function remove(store: Store, request: Json, signal: AbortSignal): Promise<WriteResult> {
-  const { bucket, key, write } = request;
-  return store.delete(bucket, bytes(key), { ...causality(request), ...writeOptions(write), signal });
+  const { bucket, key, write, returnPrevious, purge } = request;
+  return store.delete(bucket, bytes(key), {
+    ...causality(request),
+    ...writeOptions(write),
+    returnPrevious,
+    purge,
+    signal,
+  });
+}
+
+async function burst(client: Client, { bucket, prefix, count: puts, valueBytes }: Json): Promise<Json> {
+  const data = randomBytes(valueBytes);
+  const outcomes = { succeeded: 0, notApplied: 0, unknown: 0 };
+  await Promise.all(
+    Array.from({ length: puts }, (_, number) =>
+      client.put(bucket, Buffer.concat([bytes(prefix), Buffer.from(String(number))]), data).then(
+        () => outcomes.succeeded++,
+        ({ outcome }: KindredError) => outcomes[outcome === 'NOT_APPLIED' ? 'notApplied' : 'unknown']++,
+      ),
+    ),
+  );
+  return outcomes;
 }
 
 function touch(store: Store, request: Json, signal: AbortSignal): Promise<TouchResult> {

@@ -1,7 +1,8 @@
 /** Typed buckets, bucket creation and held watches. */
 
 import { BulkWriteError, bytesCodec, type Client, type Codec, lastValue, textCodec } from '../src/index.ts';
-import { bytes, type Json, UnknownRequest } from './json.ts';
+import { rangeOf } from './iterations.ts';
+import { bytes, type Json, point, UnknownRequest } from './json.ts';
 
 const codecs: Readonly<Record<string, Codec<string>>> = {
   text: textCodec,
@@ -39,7 +40,7 @@ export async function typed(client: Client, request: Json, signal: AbortSignal):
       return { found: await bucket.has(bytes(key), { signal }) };
     case 'keys': {
       const found: string[] = [];
-      for await (const one of bucket.keys(bytes(prefix), { signal }))
+      for await (const one of bucket.keys(bytes(prefix), { signal, ungrouped: request['ungrouped'] }))
         found.push(Buffer.from(one).toString('base64'));
       return { keys: found };
     }
@@ -60,10 +61,27 @@ export async function typed(client: Client, request: Json, signal: AbortSignal):
       return { value: await bucket.update(bytes(key), (current = []) => [...current, add], { signal }) };
     case 'list': {
       const entries: Json[] = [];
-      for await (const entry of bucket.list(bytes(prefix), { signal }))
+      const { limit, reverse, resumeToken } = request;
+      const listing = bucket.list({ ...rangeOf(request), limit, reverse, resumeToken, signal });
+      for await (const entry of listing)
         entries.push({ key: Buffer.from(entry.key).toString('base64'), value: entry.value });
-      return { entries };
+      return { entries, resumeToken: listing.resumeToken };
     }
+    case 'children': {
+      const children = await Array.fromAsync(bucket.children(bytes(prefix), { signal }));
+      return {
+        children: children.map((one) => ({
+          key: Buffer.from(one.key).toString('base64'),
+          folder: one.isFolder,
+        })),
+      };
+    }
+    case 'take':
+      return { value: (await bucket.take(bytes(key), { signal })) ?? null };
+    case 'getAndTouch':
+      return { value: (await bucket.getAndTouch(bytes(key), { ttlMs, signal })) ?? null };
+    case 'getAt':
+      return { value: (await bucket.getAt(bytes(key), point(request['at']) ?? '', { signal })) ?? null };
     case 'deletePrefix':
       return { deleted: await bucket.deletePrefix(bytes(prefix), { signal }) };
     default:
@@ -129,8 +147,8 @@ async function order(client: Client, { action, bucket, key }: Json): Promise<Jso
 }
 
 export async function ensureBucket(client: Client, request: Json, signal: AbortSignal): Promise<Json> {
-  const { bucket, conflictPolicy, defaultTtlMs } = request;
-  const settings = { conflictPolicy, defaultTtlMs: defaultTtlMs && Number(defaultTtlMs) };
+  const { bucket, conflictPolicy, defaultTtlMs, history, historyMs } = request;
+  const settings = { conflictPolicy, history, historyMs, defaultTtlMs: defaultTtlMs && Number(defaultTtlMs) };
   return { created: await client.ensureBucket(bucket, settings, { signal }) };
 }
 
