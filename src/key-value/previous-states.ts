@@ -3,6 +3,7 @@
  * would be wrong, because the first attempt has already changed it.
  */
 
+import { RecentMap } from '../core/recent-map.ts';
 import { type Dot, dotText } from '../core/causality/clocks.ts';
 import { OperationError } from '../core/failure.ts';
 import { type HistoryHolder, historyIn } from '../core/history/merge-history.ts';
@@ -26,9 +27,7 @@ interface Remembered {
 
 export class PreviousStates {
   readonly #clock: Env['clock'];
-  /** Oldest first. */
-  readonly #states = new Map<string, Remembered>();
-  #bytes = 0;
+  readonly #states = new RecentMap<Remembered>(bytesMax);
 
   constructor(clock: Env['clock']) {
     this.#clock = clock;
@@ -40,17 +39,8 @@ export class PreviousStates {
     const name = nameOfWrite(recordKey, dot);
     // The copy doesn't keep the encoder's larger buffer alive.
     const state = new Uint8Array(GetResponse.encode(previous).finish());
-    this.#forget(name);
-    this.#states.set(name, {
-      state,
-      purgedAt: historyIn(before ?? {}).purgedAt,
-      untilMs: nowMs + retryWindowMs,
-    });
-    this.#bytes += entryBytes + name.length + state.length;
-    for (const [oldest, { untilMs }] of this.#states) {
-      if (this.#bytes <= bytesMax && untilMs > nowMs) break;
-      this.#forget(oldest);
-    }
+    const remembered = { state, purgedAt: historyIn(before ?? {}).purgedAt, untilMs: nowMs + retryWindowMs };
+    this.#states.set(name, remembered, entryBytes + name.length + state.length);
   }
 
   /** `current` is the key's record now. */
@@ -58,12 +48,6 @@ export class PreviousStates {
     const found = this.#states.get(nameOfWrite(recordKey, dot));
     if (found === undefined || found.untilMs <= this.#clock.monotonicMs()) return undefined;
     return found.purgedAt === historyIn(current ?? {}).purgedAt ? GetResponse.decode(found.state) : undefined;
-  }
-
-  #forget(name: string): void {
-    const found = this.#states.get(name);
-    if (found !== undefined) this.#bytes -= entryBytes + name.length + found.state.length;
-    this.#states.delete(name);
   }
 }
 

@@ -8,6 +8,8 @@
  * it counts until `transaction/quota-sweep.ts` finds out.
  */
 
+import { historyIn } from '../core/history/merge-history.ts';
+import { historyOfEncoded } from '../core/linearizable/shown-record.ts';
 import type { NodeContext } from '../context/node-context.ts';
 import type { ClusterTime } from '../core/causality/cluster-time.ts';
 import { deathOfEncoded } from '../core/causality/record-death.ts';
@@ -269,8 +271,20 @@ class ExpiringBytes {
   }
 }
 
-/** Returns the record's expiry, or `undefined` if it never expires. A deleted record has an expiration time of 0. */
+/** A deleted or expired key still counts as long as its history has values. */
 function expiryOf(record: Uint8Array): Expiry | undefined {
+  let expiry = ownExpiryOf(record);
+  if (expiry === undefined) return undefined;
+  for (const { value, at, expiresAt } of historyIn({ history: historyOfEncoded(record) }).entries) {
+    if (value === undefined) continue;
+    if (expiresAt === undefined) return undefined;
+    if (expiresAt > expiry.expiresAtMicros) expiry = { expiresAtMicros: expiresAt, ttlMicros: expiresAt - at };
+  }
+  return expiry;
+}
+
+/** Returns the record's expiry, or `undefined` if it never expires. A deleted record has an expiration time of 0. */
+function ownExpiryOf(record: Uint8Array): Expiry | undefined {
   if (!isLinearizableRecord(record)) return deathOfEncoded(record);
   if (!mayGo(record)) return undefined;
   const { value, writtenAt, expiresAt } = decodeLinearizableRecord(record);

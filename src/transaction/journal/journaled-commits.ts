@@ -3,6 +3,8 @@
  * everything unusual to two-phase commit. See docs/internals/journal.md.
  */
 
+import { mapKeyOf } from '../../core/bytes.ts';
+import { RecentMap } from '../../core/recent-map.ts';
 import type { NodeContext } from '../../context/node-context.ts';
 import { MalformedError } from '../../core/binary.ts';
 import { isLate } from '../../core/causality/start-window.ts';
@@ -47,6 +49,9 @@ type OnProposed = (proposed: Proposed) => void;
 const wireKinds = ['unknown', 'decided', 'declined', 'contended', 'overloaded'] as const;
 /** The share of its time that a transaction may spend waiting for an entry. */
 const waitingShare = 0.75;
+const countsBytesMax = 4 * 1024 * 1024;
+/** The approximate memory of a transaction's counts, in addition to their text. */
+const countsEntryBytes = 128;
 const noHistories: readonly ShownHistory[] = [];
 
 export class JournaledCommits {
@@ -55,6 +60,8 @@ export class JournaledCommits {
   readonly #deadlines: Deadlines<Waiting>;
   /** The buckets that are known to have a status record. */
   readonly #announced = new WeakSet<Bucket>();
+  /** The new counts of the transactions that this node has committed. A receipt in a key has no room for them. */
+  readonly #counts = new RecentMap<string>(countsBytesMax);
 
   constructor(dependencies: JournaledCommitsDependencies) {
     this.#deps = dependencies;
@@ -145,6 +152,11 @@ export class JournaledCommits {
       },
     );
     return encodeResult(result, proposed);
+  }
+
+  /** Returns the counts of a recent transaction, for its retry. */
+  countsOf(mark: ReceiptMark): string | undefined {
+    return this.#counts.get(nameOfRequest(mark));
   }
 
   #placesOf({ bucket, keys }: Led): readonly AskedKey[] {
@@ -238,6 +250,8 @@ export class JournaledCommits {
         resolve: (result) => {
           this.#deadlines.delete(waiting);
           if (result === 'unknown' && waiting.decided !== undefined) onProposed(waiting.decided);
+          if (typeof result === 'object' && result.counts !== undefined)
+ this.#counts.set(nameOfRequest(mark), result.counts, countsEntryBytes + result.counts.length);
           resolve(result);
         },
         reject,
@@ -255,6 +269,10 @@ function storesEntries(groups: Leadership['groups']): boolean {
 
 function isUnread({ led }: UsedKey): boolean {
   return led.latest === undefined;
+}
+
+function nameOfRequest({ id, body }: ReceiptMark): string {
+  return `${mapKeyOf(id)}${body}`;
 }
 
 function encodeCommit({ keys, mark, startByMicros }: Transaction): Uint8Array {

@@ -16,10 +16,11 @@ export interface Proposed {
   readonly counts?: string | undefined;
 }
 
-/** Returns the result of a transaction whose lock has found its receipt. The keys show its counts until one of them changes again. */
+/** Returns the result of a transaction whose lock has found its receipt. A new leader doesn't remember its counts, but the keys show them until one changes. */
 export function replayedResult(outcome: number, locks: readonly KeyStepResult[]): TransactionResult {
   const isIntact = currentRevisions(locks) !== undefined && locks[0]?.revision === locks[0]?.receiptStamp;
-  const counts = isIntact ? joinCounts(locks.map(({ currentCounts }) => currentCounts)) : undefined;
+  const current = isIntact ? joinCounts(locks.map(({ currentCounts }) => currentCounts)) : undefined;
+  const counts = locks.find(({ replayedCounts }) => replayedCounts !== undefined)?.replayedCounts ?? current;
   return { kind: 'decided', outcome, stamps: undefined, locks, counts };
 }
 

@@ -183,6 +183,19 @@ describe.for(['siblings', 'last-write-wins', 'linearizable'])('%s', (policy) => 
     ]);
   });
 
+  test('a deleted key counts toward the storage quota until it is purged', async () => {
+    await start({ history: 9 });
+    const quota = { bucket: 'default', storedBytes: 50_000 };
+    await cluster.anyNode.access.changeAccess({ changes: [{ change: { $case: 'bucketQuota', value: quota } }] });
+    const isFull = () => cluster.anyNode.server.parts.storedBytes.isFull('default');
+    await cluster.put('n1', 'k', 'v'.repeat(100_000));
+    await cluster.delete('n1', 'k');
+    await cluster.advance(10_000);
+    await cluster.until(isFull);
+    await cluster.delete('n1', 'k', { purge: true });
+    await cluster.until(() => !isFull());
+  });
+
   test('the state before the deletion of a CRDT is unknown', async () => {
     await start({ history: 9 });
     await cluster.put('n1', 'k', 'a');

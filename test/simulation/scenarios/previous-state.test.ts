@@ -129,8 +129,8 @@ test('a transaction returns its new counts, and so does its retry', async () => 
         { mutation: 2, path: [], value: String(3 * applied) },
       ];
       expect(await keyValue.transact({ mutations, options })).toMatchObject({ replayed: false, counts });
-      // A status record keeps the counts, so they don't depend on the keys.
-      if (idOf === withId) await keyValue.transact({ mutations: [add('b', 0)] });
+      // The retry must not depend on the keys.
+      await keyValue.transact({ mutations: [add('b', 0)] });
       const retry = { mutations, options: { ...options, retry: true } };
       expect(await keyValue.transact(retry)).toMatchObject({ replayed: true, counts });
     }

@@ -847,7 +847,8 @@ export interface TransactResponse {
   replayed: boolean;
   /**
    * The new counts of the `count` counters that the mutations changed, in the order of the mutations. The list is empty
-   * if the transaction was not applied. It leaves out the keys that the caller may not read.
+   * if the transaction was not applied. It leaves out the keys that the caller may not read. If `replayed` is true, it
+   * may be empty after a change of the leader, or if the counts have more than 500 digits in total.
    */
   counts: NewCount[];
 }

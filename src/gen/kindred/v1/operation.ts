@@ -1891,7 +1891,10 @@ export const OperationServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Returns one operation. */
+    /**
+     * Returns one operation. If it is a range deletion that is running on this node, the call first waits a moment for
+     * its end.
+     */
     getOperation: {
       name: "GetOperation",
       requestType: GetOperationRequest as typeof GetOperationRequest,
@@ -1968,7 +1971,10 @@ export interface OperationServiceImplementation<CallContextExt = {}> {
     request: StartBarrierRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<StartBarrierResponse>>;
-  /** Returns one operation. */
+  /**
+   * Returns one operation. If it is a range deletion that is running on this node, the call first waits a moment for
+   * its end.
+   */
   getOperation(
     request: GetOperationRequest,
     context: CallContext & CallContextExt,
@@ -2028,7 +2034,10 @@ export interface OperationServiceClient<CallOptionsExt = {}> {
     request: DeepPartial<StartBarrierRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<StartBarrierResponse>;
-  /** Returns one operation. */
+  /**
+   * Returns one operation. If it is a range deletion that is running on this node, the call first waits a moment for
+   * its end.
+   */
   getOperation(
     request: DeepPartial<GetOperationRequest>,
     options?: CallOptions & CallOptionsExt,

@@ -206,7 +206,11 @@ export interface KeyStepResult {
     | string
     | undefined;
   /** The key's history, if the value was requested with `holds_key`. */
-  history?: Uint8Array | undefined;
+  history?:
+    | Uint8Array
+    | undefined;
+  /** With `receipt`, the CommitAttempt.counts of the earlier attempt, if this leader remembers them. */
+  replayedCounts?: string | undefined;
 }
 
 /** Identifies a transaction in the request list of its first key. */
@@ -1289,6 +1293,7 @@ function createBaseKeyStepResult(): KeyStepResult {
     counts: undefined,
     currentCounts: undefined,
     history: undefined,
+    replayedCounts: undefined,
   };
 }
 
@@ -1356,6 +1361,9 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
     }
     if (message.history !== undefined) {
       writer.uint32(170).bytes(message.history);
+    }
+    if (message.replayedCounts !== undefined) {
+      writer.uint32(178).string(message.replayedCounts);
     }
     return writer;
   },
@@ -1541,6 +1549,14 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
             message.history = reader.bytes();
             continue;
           }
+          case 22: {
+            if (tag !== 178) {
+              break;
+            }
+
+            message.replayedCounts = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1632,6 +1648,11 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
         ? globalThis.String(object.current_counts)
         : undefined,
       history: isSet(object.history) ? bytesFromBase64(object.history) : undefined,
+      replayedCounts: isSet(object.replayedCounts)
+        ? globalThis.String(object.replayedCounts)
+        : isSet(object.replayed_counts)
+        ? globalThis.String(object.replayed_counts)
+        : undefined,
     };
   },
 
@@ -1700,6 +1721,9 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
     if (message.history !== undefined) {
       obj.history = base64FromBytes(message.history);
     }
+    if (message.replayedCounts !== undefined) {
+      obj.replayedCounts = message.replayedCounts;
+    }
     return obj;
   },
 
@@ -1731,6 +1755,7 @@ export const KeyStepResult: MessageFns<KeyStepResult> = {
     message.counts = object.counts ?? undefined;
     message.currentCounts = object.currentCounts ?? undefined;
     message.history = object.history ?? undefined;
+    message.replayedCounts = object.replayedCounts ?? undefined;
     return message;
   },
 };

@@ -1886,7 +1886,10 @@ export const OperationServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Returns one operation. */
+    /**
+     * Returns one operation. If it is a range deletion that is running on this node, the call first waits a moment for
+     * its end.
+     */
     getOperation: {
       name: "GetOperation",
       requestType: GetOperationRequest as typeof GetOperationRequest,
@@ -1963,7 +1966,10 @@ export interface OperationServiceImplementation<CallContextExt = {}> {
     request: StartBarrierRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<StartBarrierResponse>>;
-  /** Returns one operation. */
+  /**
+   * Returns one operation. If it is a range deletion that is running on this node, the call first waits a moment for
+   * its end.
+   */
   getOperation(
     request: GetOperationRequest,
     context: CallContext & CallContextExt,
@@ -2023,7 +2029,10 @@ export interface OperationServiceClient<CallOptionsExt = {}> {
     request: DeepPartial<StartBarrierRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<StartBarrierResponse>;
-  /** Returns one operation. */
+  /**
+   * Returns one operation. If it is a range deletion that is running on this node, the call first waits a moment for
+   * its end.
+   */
   getOperation(
     request: DeepPartial<GetOperationRequest>,
     options?: CallOptions & CallOptionsExt,
