@@ -4,8 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import kindred
+from testee import codec
+from testee.codec import Json
+
+_BURST_THREADS_MAX = 2_000
 
 
 class _Adder:
@@ -73,3 +78,25 @@ class TaskAdder(_Adder):
                 self.acknowledged += 1
             except kindred.KindredError as error:
                 self._failed(error)
+
+
+async def burst(client: Any, request: Json) -> Json:
+    """Starts many puts at once. A blocking program has a pool of threads for that."""
+    prefix, value = codec.to_bytes(request["prefix"]), bytes(request["valueBytes"])
+    keys = [prefix + str(number).encode() for number in range(request["count"])]
+    results: list[Any]
+    if isinstance(client, kindred.AsyncClient):
+        results = await asyncio.gather(
+            *(client.put(request["bucket"], key, value) for key in keys), return_exceptions=True
+        )
+    else:
+        with ThreadPoolExecutor(_BURST_THREADS_MAX) as pool:
+            futures = [pool.submit(client.put, request["bucket"], key, value) for key in keys]
+        results = [future.exception() for future in futures]
+    outcomes = [result.outcome for result in results if isinstance(result, BaseException)]  # type: ignore[attr-defined]
+    not_applied = outcomes.count(kindred.Outcome.NOT_APPLIED)
+    return {
+        "succeeded": len(keys) - len(outcomes),
+        "notApplied": not_applied,
+        "unknown": len(outcomes) - not_applied,
+    }

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import AsyncIterator, Awaitable, Iterator
+from collections.abc import AsyncIterable, Awaitable, Iterable
 from concurrent.futures import Future
 from typing import Any, TypeVar
 
@@ -18,7 +18,7 @@ async def finished(future: Future[T] | Awaitable[T]) -> T:
     return future.result() if isinstance(future, Future) else await future
 
 
-async def listed(results: Iterator[T] | AsyncIterator[T]) -> list[T]:
-    if isinstance(results, AsyncIterator):
+async def listed(results: Iterable[T] | AsyncIterable[T]) -> list[T]:
+    if isinstance(results, AsyncIterable):
         return [result async for result in results]
     return list(results)

@@ -11,7 +11,7 @@ from datetime import timedelta
 from typing import Any
 
 import kindred
-from testee import codec
+from testee import codec, history, listing
 from testee.awaiting import awaited, listed
 from testee.codec import Json
 
@@ -25,6 +25,10 @@ async def ensure(client: Any, request: Json) -> Json:
         settings["conflict_policy"] = kindred.ConflictPolicy[request["conflictPolicy"]]
     if "defaultTtlMs" in request:
         settings["default_ttl"] = timedelta(milliseconds=int(request["defaultTtlMs"]))
+    if "history" in request:
+        settings["history"] = request["history"]
+    if "historyMs" in request:
+        settings["history_age"] = timedelta(milliseconds=int(request["historyMs"]))
     return {"created": await awaited(client.ensure_bucket(request["bucket"], **settings))}
 
 
@@ -43,7 +47,22 @@ async def typed(client: Any, request: Json) -> Json:
         case "has":
             return {"found": await awaited(bucket.has(key))}
         case "keys":
-            return {"keys": [codec.from_bytes(name.encode()) for name in await listed(bucket.keys(prefix))]}
+            names = await listed(bucket.keys(prefix, ungrouped=request.get("ungrouped", False)))
+            return {"keys": [codec.from_bytes(name.encode()) for name in names]}
+        case "children":
+            children = await listed(bucket.children(prefix))
+            return {
+                "children": [
+                    {"key": codec.from_bytes(each.key.encode()), "folder": each.is_folder}
+                    for each in children
+                ]
+            }
+        case "take":
+            return {"value": await awaited(bucket.take(key))}
+        case "getAndTouch":
+            return {"value": await awaited(bucket.get_and_touch(key, **codec.expiry(request)))}
+        case "getAt":
+            return {"value": await awaited(bucket.get_at(key, history.point(request["at"])))}
         case "touch":
             return {"applied": await awaited(bucket.touch(key, **codec.expiry(request)))}
         case "putIfAbsent":
@@ -73,8 +92,11 @@ async def typed(client: Any, request: Json) -> Json:
                 "value": await awaited(bucket.update(key, lambda items: [*(items or []), request["add"]]))
             }
         case "list":
-            entries = await listed(bucket.list(prefix))
-            return {"entries": [{"key": codec.from_bytes(k.encode()), "value": v} for k, v in entries]}
+            options = {name: _text(request[name]) for name in ("start", "end") if name in request}
+            options |= {name: request[name] for name in ("limit", "reverse", "ungrouped") if name in request}
+            page = bucket.list(prefix, resume_token=request.get("resumeToken"), **options)
+            entries = [listing.entry(*each) for each in await listed(page)]
+            return {"entries": entries, "resumeToken": page.resume_token}
         case "deletePrefix":
             return {"deleted": await awaited(bucket.delete_prefix(prefix))}
     raise ValueError(f"unknown method {request['method']}")

@@ -29,6 +29,14 @@ def from_bytes(data: bytes) -> str:
     return base64.b64encode(data).decode()
 
 
+def to_time(milliseconds: str) -> datetime:
+    return _EPOCH + int(milliseconds) * _MS
+
+
+def from_time(moment: datetime) -> str:
+    return str((moment - _EPOCH) // _MS)
+
+
 # ---- Requests -----------------------------------------------------------------------------
 
 
@@ -140,6 +148,8 @@ def encode_result(result: object) -> Json:
         case values.PutResult(seen, dot, versions_held, report, revision):
             return {
                 **_revision(revision),
+                **({"previous": encode_result(result.previous)} if result.previous else {}),
+                **({} if result.existed is None else {"existed": result.existed}),
                 "context": from_bytes(seen.token),
                 "dot": _dot(dot),
                 "versionsHeld": versions_held,
@@ -150,6 +160,8 @@ def encode_result(result: object) -> Json:
             touched: Json = {"applied": bool(result), "context": from_bytes(seen.token)}
             if touch_report is not None:
                 touched["report"] = _write_report(touch_report)
+            if result.current is not None:
+                touched["current"] = encode_result(result.current)
             return touched
         case values.WriteOutcome(status, found, seen):
             outcome_json: Json = {"outcome": status.name, "context": from_bytes(seen.token)}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import AsyncIterator
+from functools import partial
 from typing import Any
 
 import kindred
@@ -33,6 +34,10 @@ class Iteration:
             self._given.append(_item(item))
         return {"items": self._given, "isDone": done, "resumeToken": self._source.resume_token}
 
+    @property
+    def is_connected(self) -> bool:
+        return self._source.disconnected_since is None
+
     async def leave(self) -> Json:
         if isinstance(self._items, AsyncIterator):
             await self._items.aclose()  # type: ignore[attr-defined]
@@ -48,6 +53,11 @@ def scan(client: Any, request: Json) -> Iteration:
         "resume_token": request.get("resumeToken"),
     }
     start = client.scan_values if request.get("values") else client.scan
+    if "delimiter" in request or not any(_range(request).values()):
+        # Only rows can name a key's group.
+        start = partial(
+            client.scan_rows, values=request.get("values", False), delimiter=request.get("delimiter")
+        )
     return Iteration(start(request.get("bucket", ""), read=codec.read(request), **options))
 
 
@@ -67,13 +77,17 @@ def count(client: Any, request: Json) -> Any:
 
 
 def _range(request: Json) -> Json:
-    return {name: codec.to_bytes(request[name]) for name in ("prefix", "start", "end") if name in request}
+    bounds = {name: codec.to_bytes(request[name]) for name in ("prefix", "start", "end") if name in request}
+    return {**bounds, "ungrouped": request.get("ungrouped", False)}
 
 
 def _item(item: Any) -> Json:
     match item:
-        case kindred.Changed(key, state):
-            return {"kind": "change", **_state(key, state)}
+        case kindred.Changed(key, state, _, group):
+            return {"kind": "change", **_state(key, state), **({"group": group} if group else {})}
+        case kindred.Row(key, group, is_folder, found):
+            row = _state(key, found) if found else {"key": codec.from_bytes(key)}
+            return row | ({"group": group} if group else {}) | ({"folder": True} if is_folder else {})
         case kindred.Gap() | kindred.Synced():
             return {"kind": type(item).__name__.lower()}
         case (key, state):

@@ -18,7 +18,7 @@ from typing import Any
 import kindred
 from kindred import resolvers
 from kindred._placement import token_of
-from testee import adding, buckets, codec, iterations, linearizable, transactions
+from testee import adding, buckets, codec, history, iterations, linearizable, listing, transactions
 from testee.awaiting import awaited, finished, listed
 from testee.codec import Json
 
@@ -51,6 +51,7 @@ class Testee:
         self._locks: dict[str, Any] = {}
         self._exact_counters: dict[tuple[str, ...], Any] = {}
         self._iterations: dict[str, iterations.Iteration] = {}
+        self._mirrors: dict[str, listing.Mirrored] = {}
         self._adders: dict[str, Any] = {}
         self._operations: dict[str, Callable[[Json, Callable[[Any], Any]], Awaitable[Json]]] = {
             "hello": self._hello,
@@ -90,6 +91,15 @@ class Testee:
             "leave": self._retire,
             "ensureBucket": self._with_client(buckets.ensure),
             "typed": self._with_client(buckets.typed),
+            "groups": self._with_client(listing.groups),
+            "deleteRange": self._with_client(listing.delete_range),
+            "history": self._with_client(history.history),
+            "revert": self._with_client(history.revert),
+            "revertPrefix": self._with_client(history.revert_prefix),
+            "burst": self._with_client(adding.burst),
+            "connected": self._connected,
+            "mirror": self._with_client(self._mirror),
+            "mirrored": self._mirrored,
             "holdWatches": self._with_client(buckets.hold_watches),
         }
 
@@ -140,7 +150,7 @@ class Testee:
         keyed = cancellable(self._keyed(request))
         options = codec.expiry(request) | {"write": codec.write(request)}
         if "session" not in request:
-            options |= codec.causality(request)
+            options |= codec.causality(request) | {"return_previous": request.get("returnPrevious", False)}
         stored = codec.value(request.get("value", {}))
         return codec.encode_result(await awaited(keyed.put(*codec.key(request), stored, **options)))
 
@@ -148,12 +158,13 @@ class Testee:
         keyed = cancellable(self._keyed(request))
         options: Json = {"write": codec.write(request)}
         if "session" not in request:
-            options |= codec.causality(request)
+            options |= codec.causality(request) | {"return_previous": request.get("returnPrevious", False)}
+            options["purge"] = request.get("purge", False)
         return codec.encode_result(await awaited(keyed.delete(*codec.key(request), **options)))
 
     async def _touch(self, request: Json, cancellable: Callable[[Any], Any]) -> Json:
         client = cancellable(self._clients[request["client"]])
-        options = codec.expiry(request)
+        options = codec.expiry(request) | {"return_value": request.get("returnValue", False)}
         result = await awaited(
             client.touch(
                 *codec.key(request), **options, context=codec.context(request), write=codec.write(request)
@@ -300,7 +311,9 @@ class Testee:
 
     async def _delete_prefix(self, request: Json, cancellable: Callable[[Any], Any]) -> Json:
         client = cancellable(self._clients[request["client"]])
-        result = await awaited(client.delete_prefix(request["bucket"], codec.to_bytes(request["prefix"])))
+        options = {"everything": request.get("all", False), "ungrouped": request.get("ungrouped", False)}
+        prefix = codec.to_bytes(request.get("prefix", ""))
+        result = await awaited(client.delete_prefix(request["bucket"], prefix, **options))
         return {"deleted": result.deleted, "skipped": result.skipped}
 
     async def _watch(self, request: Json, _: object) -> Json:
@@ -310,7 +323,22 @@ class Testee:
     async def _take(self, request: Json, _: object) -> Json:
         return await self._iterations[request.get("scan") or request["watch"]].take(request)
 
+    async def _connected(self, request: Json, _: object) -> Json:
+        return {"connected": self._iterations[request["watch"]].is_connected}
+
+    async def _mirror(self, client: Any, request: Json) -> Json:
+        bucket = client.bucket(request["bucket"], codec=kindred.TEXT_CODEC)
+        mirror = await awaited(bucket.mirror(codec.to_bytes(request["prefix"])))
+        self._mirrors[request["mirror"]] = listing.Mirrored(mirror)
+        return {}
+
+    async def _mirrored(self, request: Json, _: object) -> Json:
+        return self._mirrors[request["mirror"]].report(request)
+
     async def _retire(self, request: Json, _: object) -> Json:
+        if "mirror" in request:
+            await awaited(self._mirrors[request["mirror"]].mirror.close())
+            return {}
         return await self._iterations[request.get("scan") or request["watch"]].leave()
 
     def _keyed(self, request: Json) -> Any:

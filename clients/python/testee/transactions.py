@@ -40,6 +40,7 @@ async def transact(client: Any, request: Json, lock: Any) -> Json:
         "failedCheck": -1 if result.failed_check is None else result.failed_check,
         "revisions": result.revisions,
         "replayed": result.replayed,
+        "counts": [str(each.count) for each in result.counts],
     }
 
 

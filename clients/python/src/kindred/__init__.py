@@ -7,10 +7,12 @@ siblings, `kindred.testing` runs a server for your tests, and `kindred.v1` conta
 from kindred._base import ClientOptions
 from kindred._batch import BatchItem, Delete, Mutation, Put
 from kindred._blocking import Cancellation
+from kindred._mirror import MirrorChange
 from kindred._typed import (
     BYTES_CODEC,
     TEXT_CODEC,
     BucketEvent,
+    Child,
     Codec,
     ValueChanged,
     ValueResolver,
@@ -48,7 +50,19 @@ from kindred.errors import (
     ReplicaFailure,
     WriteManyError,
 )
+from kindred.history import (
+    History,
+    HistoryCut,
+    HistoryEntry,
+    HistoryPoint,
+    RevertOutcome,
+    RevertPrefixResult,
+    RevertResult,
+    SkippedKey,
+)
+from kindred.listing import AsyncBucketWatch, AsyncListing, BucketWatch, Listing
 from kindred.lock import Lock
+from kindred.mirror import AsyncMirror, Mirror
 from kindred.options import (
     Blind,
     BucketSettings,
@@ -60,10 +74,12 @@ from kindred.options import (
     DataTypeOptions,
     Durability,
     Handoff,
+    ListOptions,
     OnConflict,
     PutIfAbsentOptions,
     RangeOptions,
     ReadOptions,
+    RevertPrefixOptions,
     ScanOptions,
     Tls,
     WatchOptions,
@@ -71,8 +87,8 @@ from kindred.options import (
 )
 from kindred.pipeline import Pipeline
 from kindred.resolvers import Resolver
-from kindred.scan import AsyncScan, Scan, ScanProgress
-from kindred.transaction import AsyncTransaction, Snapshot, Transaction, TransactionResult
+from kindred.scan import AsyncScan, Row, Scan, ScanProgress
+from kindred.transaction import AsyncTransaction, NewCount, Snapshot, Transaction, TransactionResult
 from kindred.values import (
     Absent,
     Conflict,
@@ -107,12 +123,15 @@ __all__ = [
     "Absent",
     "AsyncBatchResults",
     "AsyncBucket",
+    "AsyncBucketWatch",
     "AsyncChange",
     "AsyncClient",
     "AsyncCounter",
     "AsyncExtremum",
     "AsyncFlag",
+    "AsyncListing",
     "AsyncLock",
+    "AsyncMirror",
     "AsyncPipeline",
     "AsyncRegister",
     "AsyncScan",
@@ -127,9 +146,11 @@ __all__ = [
     "Bucket",
     "BucketEvent",
     "BucketSettings",
+    "BucketWatch",
     "Cancellation",
     "Change",
     "Changed",
+    "Child",
     "Client",
     "ClientClosedError",
     "ClientOptions",
@@ -159,13 +180,22 @@ __all__ = [
     "Gap",
     "GetResult",
     "Handoff",
+    "History",
+    "HistoryCut",
+    "HistoryEntry",
+    "HistoryPoint",
     "InvalidRequestError",
     "InvalidTypeError",
     "KeyState",
     "KindredError",
+    "ListOptions",
+    "Listing",
     "Lock",
     "Merged",
+    "Mirror",
+    "MirrorChange",
     "Mutation",
+    "NewCount",
     "NotApplied",
     "OnConflict",
     "Outcome",
@@ -180,11 +210,17 @@ __all__ = [
     "Register",
     "ReplicaFailure",
     "Resolver",
+    "RevertOutcome",
+    "RevertPrefixOptions",
+    "RevertPrefixResult",
+    "RevertResult",
+    "Row",
     "Scan",
     "ScanOptions",
     "ScanProgress",
     "Session",
     "SharedSet",
+    "SkippedKey",
     "Snapshot",
     "Synced",
     "Tls",

@@ -5,30 +5,32 @@ from __future__ import annotations
 import enum
 import itertools
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import Any
 
 import grpc
 
 from kindred._attempts import DELAY_MAX_S, FIRST_DELAY_S, Attempts
-from kindred._checks import check, check_options, duration
+from kindred._checks import check, check_given, check_options, duration
 from kindred._failure import Failure, from_item_status
 from kindred._operations import Operations
-from kindred._steps import Call, Sleep, Steps
-from kindred._streams import key_range
+from kindred._steps import Call, Collect, Sleep, Steps
+from kindred._streams import OneStream, key_range
 from kindred.errors import InvalidRequestError, KindredError, Outcome, Reason
 from kindred.options import BucketSettings, Consistency
-from kindred.v1 import bucket_pb2, cluster_pb2, operation_pb2
+from kindred.v1 import bucket_pb2, cluster_pb2, operation_pb2, types_pb2
 from kindred.values import DeletePrefixResult
 
 # The voters must agree on a new bucket, which takes much longer than a write when many clients race.
 _CREATE_WITHIN_S = 30.0
 _MILLISECOND = timedelta(milliseconds=1)
+_DURATIONS = frozenset({"default_ttl", "history_age"})
 
 # `BucketSettings` has the field names of `kindred.v1.Bucket`, but CreateBucket takes these names instead.
 _CONFIGURATION_NAMES = {
     "default_ttl": "ttl_ms",
+    "history_age": "history_ms",
     "default_read": "read_level",
     "default_write": "write_level",
     "default_handoff": "handoff",
@@ -44,8 +46,8 @@ def ensure_bucket(operations: Operations, name: str, settings: BucketSettings) -
     check("bucket", name)
     check_options(settings, BucketSettings)
     wanted: dict[str, Any] = {setting: value for setting, value in settings.items() if value is not None}
-    if "default_ttl" in wanted:
-        wanted["default_ttl"] = round(duration("default_ttl", wanted["default_ttl"]) / _MILLISECOND)
+    for setting in wanted.keys() & _DURATIONS:
+        wanted[setting] = round(duration(setting, wanted[setting]) / _MILLISECOND)
     if "copies" in wanted:
         # The server would treat empty text as unset and use the default regions. It rejects an empty map.
         wanted["copies"] = _copies_text(wanted["copies"]) or "{}"
@@ -96,7 +98,7 @@ def _until_known(operations: Operations, name: str, endpoint: int, deadline: flo
 def _check_settings(bucket: bucket_pb2.Bucket, wanted: dict[str, Any]) -> None:
     for setting, value in wanted.items():
         actual = getattr(bucket, setting)
-        if setting == "default_ttl":
+        if setting in _DURATIONS:
             actual = actual.ToMilliseconds()
         elif setting == "copies":
             actual = _copies_text(actual)
@@ -104,7 +106,7 @@ def _check_settings(bucket: bucket_pb2.Bucket, wanted: dict[str, Any]) -> None:
             actual = next((member for member in type(value) if member.value == actual), actual)
         # A linearizable bucket accepts QUORUM as a synonym of its own level.
         if actual != value and (value, actual) != (Consistency.QUORUM, Consistency.LINEARIZABLE):
-            unit = " ms" if setting == "default_ttl" else ""
+            unit = " ms" if setting in _DURATIONS else ""
             raise KindredError(
                 f'bucket "{bucket.name}" already exists, and its {setting} is '
                 f"{_text(actual) + unit if actual else 'not set'} instead of {_text(value)}{unit}",
@@ -122,19 +124,61 @@ def _text(value: object) -> str:
 
 
 def delete_prefix(
-    operations: Operations, bucket: str, prefix: bytes, everything: bool, local: bool = False
+    operations: Operations,
+    bucket: str,
+    prefix: bytes,
+    everything: bool,
+    local: bool = False,
+    ungrouped: bool = False,
 ) -> Steps[DeletePrefixResult]:
-    check("local", local)
-    check("everything", everything)
+    check_given(everything=everything, ungrouped=ungrouped)
     if not prefix and not everything:
         raise InvalidRequestError("prefix is empty; to delete every key, also pass everything=True")
-    request = operation_pb2.StartDeleteRequest(
-        range=key_range(bucket, {"prefix": prefix}), whole_bucket=not prefix, local=bool(local) or None
-    )
+    keys = key_range(bucket, {"prefix": prefix, "ungrouped": ungrouped})
+    return (yield from _delete(operations, keys, local, is_whole=not prefix))
+
+
+def delete_range(
+    operations: Operations, bucket: str, start: bytes, end: bytes, local: bool
+) -> Steps[DeletePrefixResult]:
+    if not start and not end:
+        raise InvalidRequestError("specify start or end; to delete every key, call delete_prefix")
+    keys = key_range(bucket, {"start": start, "end": end})
+    return (yield from _delete(operations, keys, local, is_whole=False))
+
+
+class _OperationEnd(OneStream[operation_pb2.LongRunning]):
+    """Yields the final state of an operation, from the node that runs it."""
+
+    _method = "WatchOperation"
+    _silence_max = 5.0
+
+    def __init__(self, operations: Operations, endpoint: int, operation_id: str) -> None:
+        super().__init__(operations, operation_pb2.WatchOperationRequest(id=operation_id))
+        self._endpoint = endpoint
+
+    def _pick(self, load: Callable[[str], int]) -> int:
+        return self._endpoint
+
+    def _items_of(self, message: operation_pb2.WatchOperationResponse) -> list[operation_pb2.LongRunning]:
+        self._over = message.operation.state != operation_pb2.LongRunning.STATE_RUNNING
+        return [message.operation] if self._over else []
+
+
+def _delete(
+    operations: Operations, keys: types_pb2.KeyRange, local: bool, *, is_whole: bool
+) -> Steps[DeletePrefixResult]:
+    check("local", local)
+    request = operation_pb2.StartDeleteRequest(range=keys, whole_bucket=is_whole, local=bool(local) or None)
     endpoint, deletion = yield from _start_deletion(operations, request)
     for polls in itertools.count():
         if deletion.state != operation_pb2.LongRunning.STATE_RUNNING:
             break
+        ended = yield Collect(_OperationEnd(operations, endpoint, deletion.id))
+        if isinstance(ended, list):
+            deletion = ended[0]
+            break
+        # If the stream has failed, a unary call either finds the deletion or reports why it can't.
         yield Sleep(min(DELAY_MAX_S / 4, FIRST_DELAY_S * (polls + 1) / 4))
         deletion = yield from _poll(operations, endpoint, deletion.id)
     deleted, left = deletion.counters.get("keys_deleted", 0), deletion.counters.get("keys_left", 0)
@@ -146,7 +190,7 @@ def delete_prefix(
     elif deletion.state == operation_pb2.LongRunning.STATE_DONE:
         failure = Failure(grpc.StatusCode.ABORTED, f"{left} keys could not be deleted")
     raise KindredError(
-        f"{deleted} keys were deleted, but others remain: {failure.message}; call delete_prefix again",
+        f"{deleted} keys were deleted, but others remain: {failure.message}; run the deletion again",
         code=failure.code,
         outcome=Outcome.UNKNOWN,
         attempts=1,

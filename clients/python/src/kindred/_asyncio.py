@@ -7,8 +7,8 @@ import gc
 import inspect
 import sys
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Coroutine
-from contextlib import asynccontextmanager, closing, suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Coroutine, Iterator
+from contextlib import asynccontextmanager, closing, contextmanager, suppress
 from functools import partial
 from typing import Any, cast
 
@@ -20,14 +20,17 @@ from kindred._attempts import after_earlier_call
 from kindred._batch import Batch, BatchItem, R
 from kindred._batching import CALLS_MIN, UNSENT
 from kindred._batching_asyncio import AsyncBatcher
+from kindred._call_window import SMALL_BYTES_MAX
 from kindred._channels import Channel, StreamChannels, Transport, log
 from kindred._cluster_choice import SURVEY_TIMEOUT_S, Vote, vote_of
 from kindred._endpoints import Endpoints
 from kindred._failure import Failure, client_closed, from_rpc_error
+from kindred._members import follow_members
 from kindred._monitor import Flight
 from kindred._monitor_asyncio import AsyncMonitor
+from kindred._operations import Operations
 from kindred._settings import Metadata
-from kindred._steps import Apply, Background, Call, Probe, Sleep, Step, Steps, T, Wait
+from kindred._steps import Apply, Background, Call, Collect, Probe, Sleep, Step, Steps, T, Wait
 from kindred._streams import ResumedStream
 from kindred._trace import Trace, current_trace, with_trace
 from kindred._unread import UnreadFailures
@@ -44,6 +47,8 @@ class _LoopChannels:
         self.batchers: dict[int, AsyncBatcher] = {}
         self.monitor = AsyncMonitor(endpoints, self.methods, self.streams.spare, self.spawn)
         self.monitor.close_channel = self._close_channel
+        self.lasting: dict[object, tuple[Operations, str]] = {}
+        self.follower: asyncio.Task[None] | None = None
         self._background: set[asyncio.Task[Any]] = set()
         self._endpoints = endpoints
         self._transport = transport
@@ -137,6 +142,9 @@ class Connections:
                 while ended:
                     closer.run_until_complete(self._loops.pop(ended.pop()).close())
             gc.collect()
+
+    def after_fork_in_parent(self) -> None:
+        """Does nothing, because `before_fork` interrupts no work."""
 
     def _check_process(self) -> None:
         if self._owner.has_forked:
@@ -237,6 +245,13 @@ class Connections:
                 steps.close()  # The traceback would otherwise delay the operation's cleanup.
                 raise
 
+    async def _wait(self, steps: Steps[object]) -> None:
+        """Runs steps that make no calls, and therefore need no trace context."""
+        reply = None
+        with suppress(StopIteration):
+            while True:
+                reply = await self._execute(steps.send(reply))
+
     async def run_batch(self, batch: Batch[R]) -> AsyncIterator[BatchItem[R]]:
         """Sends a batch, retrying items as needed, and yields the completed items after each RPC."""
         trace = self._begin()
@@ -287,41 +302,61 @@ class Connections:
 
     async def run_stream(self, stream: ResumedStream[R]) -> AsyncGenerator[R, None]:
         """Yields the items of a stream, resuming it as needed. Closing the iterator cancels the call."""
-        stream._start()
-        while not stream._over:
-            failure = None
-            trace = self._begin()
-            for step in stream._wait_for_region():
-                await self._execute(step)
-            request = stream._begin(self._load)
-            flight = Flight(stream._endpoint, is_stream=True, is_watch=stream._method == "Watch")
-            flight.expect_message(stream._silence_max)
-            try:
-                async with self.stream(stream._endpoint, flight) as methods:
-                    metadata = with_trace(self.metadata(stream._endpoint), trace)
-                    call = methods[stream._method](request, metadata=metadata)
-                    flight.cancel = call.cancel
-                    cancel = partial(asyncio.get_running_loop().call_soon_threadsafe, call.cancel)
-                    try:
-                        with self._endpoints.regions.interrupting(stream._endpoint, cancel):
-                            async for message in call:
-                                flight.got_message()
-                                for item in stream._items(message):
-                                    yield item
-                                stream._used(message)
-                                if stream._over:
-                                    return
-                                flight.expect_message(stream._silence_max)
-                    finally:
-                        call.cancel()
-            except grpc.RpcError as error:
-                failure = from_rpc_error(error)
-            except (ClientClosedError, aio.UsageError) as error:
-                failure = self._when_closed(error)
-            except asyncio.CancelledError as error:
-                if not stream._has_moved() or _task_is_cancelled():
-                    failure = self._when_cancelled(error, flight)
-            await asyncio.sleep(stream._ended(failure))
+        with self.following(stream._operations, stream._lasts_in):
+            stream._start()
+            while not stream._over:
+                failure = None
+                trace = self._begin()
+                await self._wait(stream._wait_for_region())
+                request = stream._begin(self._load)
+                flight = Flight(stream._endpoint, is_stream=True, is_watch=stream._is_watch)
+                flight.expect_message(stream._silence_max)
+                try:
+                    async with self.stream(stream._endpoint, flight) as methods:
+                        metadata = with_trace(self.metadata(stream._endpoint), trace)
+                        call = methods[stream._method](request, metadata=metadata)
+                        flight.cancel = call.cancel
+                        cancel = partial(asyncio.get_running_loop().call_soon_threadsafe, call.cancel)
+                        try:
+                            with self._endpoints.regions.interrupting(stream._endpoint, cancel):
+                                async for message in call:
+                                    flight.got_message()
+                                    for item in stream._items(message):
+                                        yield item
+                                    stream._used(message)
+                                    if stream._over:
+                                        break
+                                    flight.expect_message(stream._silence_max)
+                        finally:
+                            call.cancel()
+                except grpc.RpcError as error:
+                    failure = from_rpc_error(error)
+                except (ClientClosedError, aio.UsageError) as error:
+                    failure = self._when_closed(error)
+                except asyncio.CancelledError as error:
+                    if not stream._has_moved() or _task_is_cancelled():
+                        failure = self._when_cancelled(error, flight)
+                if not stream._over:
+                    await asyncio.sleep(stream._ended(failure))
+        await self._wait(stream._conclude())
+
+    @contextmanager
+    def following(self, operations: Operations, bucket: str | None) -> Iterator[None]:
+        """Follows the cluster's members for as long as a watch or a lock in `bucket` lasts."""
+        if bucket is None or self._closed or (operations.listed is None and operations.placements is None):
+            yield
+            return
+        user, channels = object(), self._current()
+        if not channels.lasting:
+            steps = follow_members(channels.lasting, self._transport)
+            channels.follower = channels.spawn(self._run_optional(steps))
+        channels.lasting[user] = (operations, bucket)
+        try:
+            yield
+        finally:
+            del channels.lasting[user]
+            if not channels.lasting and channels.follower and not channels.follower.get_loop().is_closed():
+                channels.follower.cancel()
 
     async def _execute(self, step: Step) -> Any:
         match step:
@@ -331,7 +366,9 @@ class Connections:
                     channels = self._current()
                     make = channels.methods(step.endpoint)[step.method]
                     is_for_lease = step.is_for_lease
-                    if step.batchable and not is_for_lease and self._transport.may_batch:
+                    if step.value_bytes > SMALL_BYTES_MAX or (
+                        step.batchable and not is_for_lease and self._transport.may_batch
+                    ):
                         return await self._call_in_window(make, step, flight, channels)
                     channels.monitor.begin(flight)
                     try:
@@ -363,6 +400,11 @@ class Connections:
                 if not self._transport.instrumented and not self._closed:
                     self._current().spawn(self._run_optional(steps))
                 return None
+            case Collect(stream):
+                try:
+                    return [item async for item in self.run_stream(stream)]
+                except KindredError as error:
+                    return error
 
     async def _call_for_lease(self, step: Call, flight: Flight, leases: StreamChannels) -> Any:
         """Uses a separate channel, so that the call never waits behind other calls."""
@@ -379,11 +421,12 @@ class Connections:
 
     async def _call_in_window(self, make: Any, step: Call, flight: Flight, channels: _LoopChannels) -> Any:
         batcher = channels.batchers[step.endpoint]
-        slot = batcher.window.try_enter()
+        window, weight = batcher.window_for(step)
+        slot, succeeded = window.try_enter(weight), False
         try:
             if slot is None:
                 started = time.monotonic()
-                slot = await batcher.wait(step.timeout)
+                slot = await batcher.wait(window, weight, step.timeout)
                 # The client or the channel may have been closed.
                 make = self.methods(step.endpoint)[step.method]
                 works = self._endpoints.keeps_waiting_calls(step.endpoint)
@@ -392,17 +435,19 @@ class Connections:
                 flight.restart(step.window)
             channels.monitor.begin(flight)
             try:
-                return flight.explain(await self._call_or_batch(make, step, flight, batcher))
+                reply = flight.explain(await self._call_or_batch(make, step, flight, batcher))
+                succeeded = not isinstance(reply, Failure)
+                return reply
             finally:
                 channels.monitor.end(flight)
         finally:
-            batcher.window.leave(slot)
+            window.leave(slot, succeeded=succeeded)
 
     async def _call_or_batch(self, make: Any, step: Call, flight: Flight, batcher: AsyncBatcher) -> Any:
         metadata = self.metadata(step.endpoint)
         self._endpoints.in_flight.append(None)
         try:
-            if len(self._endpoints.in_flight) < CALLS_MIN:
+            if len(self._endpoints.in_flight) < CALLS_MIN or step.value_bytes > SMALL_BYTES_MAX:
                 return await _call(make, step, metadata, flight)
             started = time.monotonic()
             reply = await batcher.call(step, metadata, flight)

@@ -18,7 +18,7 @@ from typing import Any
 
 import grpc
 
-from kindred._call_window import CALLS_MAX, CallWindow
+from kindred._call_window import CALLS_MAX, LARGE_WEIGHT_MIN, LARGE_WINDOW_BYTES, SMALL_BYTES_MAX, CallWindow
 from kindred._failure import Failure, from_item_status
 from kindred._settings import Metadata
 from kindred._steps import Call
@@ -112,6 +112,7 @@ class Batcher(ABC):
         """The stream that accepts calls."""
         self.closed = False
         self.window = CallWindow()
+        self._large_window = CallWindow(LARGE_WINDOW_BYTES)
         self._pending = 0
         """The number of calls on all streams, including abandoned calls that the node may be executing."""
         self._progress_at = 0.0
@@ -126,6 +127,12 @@ class Batcher(ABC):
     @abstractmethod
     def _start(self, stream: BatchStream) -> None:
         """Runs a stream in the background, and calls `_ended` when it ends."""
+
+    def window_for(self, step: Call) -> tuple[CallWindow, int]:
+        """Returns the window in which a call waits, and its weight there."""
+        if step.value_bytes > SMALL_BYTES_MAX:
+            return self._large_window, max(step.value_bytes, LARGE_WEIGHT_MIN)
+        return self.window, 1
 
     def saw(self, reply: Any) -> None:
         """Keeps the calls that return values unary for a while if this reply is a large value."""
@@ -167,7 +174,7 @@ class Batcher(ABC):
         if step.method in ("Get", "Update"):
             if now < self._values_paused_until:
                 return None
-        elif step.method != "Transact" and _has_unsuitable_condition(request):
+        elif step.method != "Transact" and _returns_value(request):
             return None
         size = request.ByteSize()
         if size > REQUEST_BYTES_MAX:
@@ -303,11 +310,9 @@ class Batcher(ABC):
         stream.queue.clear()
 
 
-def _has_unsuitable_condition(request: Any) -> bool:
-    if not request.HasField("condition"):
-        return False
-    # The current value may be large.
-    return bool(request.return_current)
+def _returns_value(request: Any) -> bool:
+    """Returns True if the response to a put or delete can have a value, which may be large."""
+    return bool(request.return_previous or (request.return_current and request.HasField("condition")))
 
 
 def _reply_of(result: Any, field: str) -> Any:

@@ -13,7 +13,7 @@ from typing import Any
 import grpc
 
 from kindred._batching import Batcher, BatchStream
-from kindred._call_window import Slot, Waiter
+from kindred._call_window import CallWindow, Slot, Waiter
 from kindred._failure import Failure, from_rpc_error
 from kindred._monitor import Flight
 from kindred._settings import Metadata
@@ -37,27 +37,27 @@ class AsyncBatcher(Batcher):
         self._spawn = spawn
         self._loop = asyncio.get_running_loop()
         self._stuck_check: asyncio.TimerHandle | None = None
-        self._timers: dict[int, tuple[asyncio.TimerHandle, set[Waiter]]] = {}
+        self._timers: dict[int, tuple[asyncio.TimerHandle, dict[Waiter, CallWindow]]] = {}
 
-    async def wait(self, timeout: float) -> Slot | None:
+    async def wait(self, window: CallWindow, weight: int, timeout: float) -> Slot | None:
         """Waits for a slot in the window. Returns None after the timeout."""
         finished: asyncio.Future[None] = self._loop.create_future()
-        waiter = self.window.wait(timeout, partial(_finish, finished))
+        waiter = window.wait(timeout, partial(_finish, finished), weight)
         due = math.ceil((self._loop.time() + min(timeout, threading.TIMEOUT_MAX)) / _TIMER_STEP_S)
         if due not in self._timers:
-            self._timers[due] = (self._loop.call_at(due * _TIMER_STEP_S, self._time_out, due), set())
+            self._timers[due] = (self._loop.call_at(due * _TIMER_STEP_S, self._time_out, due), {})
         timer, waiters = self._timers[due]
-        waiters.add(waiter)
+        waiters[waiter] = window
         if self._stuck_check is None:
             self._check_stuck()
         try:
             await finished
         except BaseException:
-            self.window.cancel(waiter)
-            self.window.leave(waiter.slot)
+            window.cancel(waiter)
+            window.leave(waiter.slot)
             raise
         finally:
-            waiters.remove(waiter)
+            del waiters[waiter]
             if not waiters and not timer.cancelled():
                 timer.cancel()
                 del self._timers[due]
@@ -66,8 +66,8 @@ class AsyncBatcher(Batcher):
     def _time_out(self, due: int) -> None:
         timer, waiters = self._timers.pop(due)
         timer.cancel()  # This tells the waiters that their entry is gone.
-        for waiter in waiters:
-            self.window.cancel(waiter)
+        for waiter, window in waiters.items():
+            window.cancel(waiter)
 
     def _check_stuck(self) -> None:
         delay = self.window.check_stuck()

@@ -13,7 +13,7 @@ import grpc
 
 from kindred import _fork
 from kindred._batching import BatchedCall, Batcher, BatchStream
-from kindred._call_window import Slot
+from kindred._call_window import CallWindow, Slot
 from kindred._failure import Failure, from_rpc_error
 from kindred._monitor import Flight
 from kindred._settings import Metadata
@@ -60,20 +60,23 @@ class BlockingBatcher(Batcher):
         self._lock = threading.RLock()
         self._watching = threading.Lock()
 
-    def wait(self, timeout: float, covers: Callable[[Any], Any] | None) -> Slot | None:
+    def wait(
+        self, window: CallWindow, weight: int, timeout: float, covers: Callable[[Any], Any] | None
+    ) -> Slot | None:
         """Waits for a slot in the window. Returns None after the timeout or a cancellation."""
         finished = threading.Lock()
         finished.acquire()
-        waiter = self.window.wait(timeout, partial(self._wakeups.wake, finished))
-        cancel = partial(self.window.cancel, waiter)
+        waiter = window.wait(timeout, partial(self._wakeups.wake, finished), weight)
+        cancel = partial(window.cancel, waiter)
         try:
-            self._start_watching()
+            if window is self.window:
+                self._start_watching()
             with covers(_Canceler(cancel)) if covers else nullcontext():
                 finished.acquire(timeout=min(max(timeout, 0), threading.TIMEOUT_MAX))
             cancel()
         except BaseException:
             cancel()
-            self.window.leave(waiter.slot)
+            window.leave(waiter.slot)
             raise
         finally:
             self._wakeups.ran(finished)

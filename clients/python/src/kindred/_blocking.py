@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from concurrent import futures
 from contextlib import contextmanager, nullcontext, suppress
 from typing import Any, Protocol
@@ -17,14 +17,17 @@ from kindred._attempts import after_earlier_call
 from kindred._batch import Batch, BatchItem, R
 from kindred._batching import CALLS_MIN, UNSENT
 from kindred._batching_blocking import BlockingBatcher, Wakeups
+from kindred._call_window import SMALL_BYTES_MAX
 from kindred._channels import Channel, StreamChannels, Transport, log
 from kindred._cluster_choice import SURVEY_TIMEOUT_S, Vote, vote_of
 from kindred._endpoints import Endpoints
 from kindred._failure import Failure, client_closed, from_rpc_error
+from kindred._members import follow_members
 from kindred._monitor import Flight
 from kindred._monitor_blocking import BlockingMonitor, make_cancelable
+from kindred._operations import Operations
 from kindred._settings import Metadata
-from kindred._steps import Background, Call, Probe, Sleep, Step, Steps, T, Wait
+from kindred._steps import Background, Call, Collect, Probe, Sleep, Step, Steps, T, Wait
 from kindred._streams import ResumedStream
 from kindred._trace import Trace, current_trace, with_trace
 from kindred._unread import UnreadFailures
@@ -103,6 +106,11 @@ class Connections:
         endpoints.forget_connections()
         self.unread = UnreadFailures()
         self._lock = threading.Lock()
+        self._lasting: dict[object, tuple[Operations, str]] = {}
+        # The lock is reentrant because the garbage collector can end an abandoned watch at any point.
+        self._follower_lock = threading.RLock()
+        self._follower = Cancellation()
+        self._stop_follower()
         self._probes: set[_Cancellable] = set()
         """The probes that wait for an endpoint to connect or to vote."""
         self._channels: dict[int, Channel] = {}
@@ -176,6 +184,7 @@ class Connections:
             channels = [*self._channels.values(), *self._streams.drain(), *self._leases.drain()]
             self._channels.clear()
         self._monitor.close()
+        self._stop_follower()
         for batcher in self._batchers.values():
             batcher.closed = True
         for channel in channels:
@@ -268,15 +277,24 @@ class Connections:
             raise
         return items, None
 
-    def run_stream(self, stream: ResumedStream[R], cancellation: Cancellation | None) -> Iterator[R]:
+    def run_stream(
+        self, stream: ResumedStream[R], cancellation: Cancellation | None
+    ) -> Generator[R, None, None]:
         """Yields the items of a stream, resuming it as needed. Closing the iterator cancels the call."""
+        with suppress(ForkError):  # The first call raises it again.
+            self.check_process()
+        with self.following(stream._operations, stream._lasts_in):
+            yield from self._resume(stream, cancellation)
+        self.wait(stream._conclude(), cancellation)
+
+    def _resume(self, stream: ResumedStream[R], cancellation: Cancellation | None) -> Iterator[R]:
         stream._start()
         while not stream._over:
             failure = None
             trace = self._begin()
             self.wait(stream._wait_for_region(), cancellation)
             request = stream._begin(self._streams.load)
-            flight = Flight(stream._endpoint, is_stream=True, is_watch=stream._method == "Watch")
+            flight = Flight(stream._endpoint, is_stream=True, is_watch=stream._is_watch)
             flight.expect_message(stream._silence_max)
             try:
                 with self.stream(stream._endpoint, flight) as methods:
@@ -301,7 +319,41 @@ class Connections:
                 failure = from_rpc_error(error)
             except (ClientClosedError, ValueError) as error:
                 failure = self._when_closed(error)
+            if cancellation is not None and cancellation.cancelled:
+                failure, flight.abandoned = Failure(grpc.StatusCode.CANCELLED, _CANCELLED), False
             _sleep(stream._ended(flight.explain(failure)), cancellation)
+
+    @contextmanager
+    def following(self, operations: Operations, bucket: str | None) -> Iterator[None]:
+        """Follows the cluster's members for as long as a watch or a lock in `bucket` lasts."""
+        if bucket is None or (operations.listed is None and operations.placements is None):
+            yield
+            return
+        user, users = object(), self._lasting
+        with self._follower_lock:
+            users[user] = (operations, bucket)
+            self._start_follower()
+        try:
+            yield
+        finally:
+            with self._follower_lock:
+                del users[user]
+                if not self._lasting:
+                    self._stop_follower()
+
+    def after_fork_in_parent(self) -> None:
+        if not self._owner.has_forked:
+            with self._follower_lock:
+                self._start_follower()
+
+    def _start_follower(self) -> None:
+        if self._lasting and self._follower.cancelled and not self._closed:
+            stop = self._follower = Cancellation()
+            steps = follow_members(self._lasting, self._transport)
+            _fork.start_thread(lambda: self._run_optional(steps, stop), stop.cancel)
+
+    def _stop_follower(self) -> None:
+        self._follower.cancel()
 
     def _execute(self, step: Step, cancellation: Cancellation | None) -> Any:
         if isinstance(step, Call):
@@ -331,6 +383,11 @@ class Connections:
             if not self._transport.instrumented:
                 _fork.start_thread(lambda: self._run_optional(step.steps))
             return None
+        if isinstance(step, Collect):
+            try:
+                return list(self.run_stream(step.stream, cancellation))
+            except KindredError as error:
+                return error
         return step.function(step.argument)
 
     def _attempt(self, step: Call, flight: Flight, cancellation: Cancellation | None) -> Any:
@@ -339,7 +396,9 @@ class Connections:
             if cancellation is not None and cancellation.cancelled:
                 return Failure(grpc.StatusCode.CANCELLED, _CANCELLED, sent=False)
             is_for_lease = step.is_for_lease
-            if step.batchable and not is_for_lease and self._transport.may_batch:
+            if step.value_bytes > SMALL_BYTES_MAX or (
+                step.batchable and not is_for_lease and self._transport.may_batch
+            ):
                 return self._call_in_window(make, step, flight, cancellation)
             self._monitor.begin(flight)
             if is_for_lease:
@@ -373,11 +432,14 @@ class Connections:
         self, make: Any, step: Call, flight: Flight, cancellation: Cancellation | None
     ) -> Any:
         batcher = self._batchers[step.endpoint]
-        slot = batcher.window.try_enter()
+        window, weight = batcher.window_for(step)
+        slot, succeeded = window.try_enter(weight), False
         try:
             if slot is None:
                 started = time.monotonic()
-                slot = batcher.wait(step.timeout, cancellation._covers if cancellation else None)
+                slot = batcher.wait(
+                    window, weight, step.timeout, cancellation._covers if cancellation else None
+                )
                 if cancellation is not None and cancellation.cancelled:
                     return Failure(grpc.StatusCode.CANCELLED, _CANCELLED, sent=False)
                 # The client or the channel may have been closed.
@@ -387,15 +449,17 @@ class Connections:
                     return reply
                 flight.restart(step.window)
             self._monitor.begin(flight)
-            return self._call_or_batch(make, step, flight, cancellation)
+            reply = self._call_or_batch(make, step, flight, cancellation)
+            succeeded = not isinstance(reply, Failure)
+            return reply
         finally:
-            batcher.window.leave(slot)
+            window.leave(slot, succeeded=succeeded)
 
     def _call_or_batch(self, make: Any, step: Call, flight: Flight, cancellation: Cancellation | None) -> Any:
         batcher, metadata = self._batchers[step.endpoint], self.metadata(step.endpoint)
         self._endpoints.in_flight.append(None)
         try:
-            if len(self._endpoints.in_flight) < CALLS_MIN:
+            if len(self._endpoints.in_flight) < CALLS_MIN or step.value_bytes > SMALL_BYTES_MAX:
                 return _call(make, step, metadata, flight, cancellation)
             started = time.monotonic()
             reply = batcher.call(step, metadata, flight, cancellation._covers if cancellation else None)
@@ -409,9 +473,9 @@ class Connections:
         finally:
             self._endpoints.in_flight.pop()
 
-    def _run_optional(self, steps: Steps[None]) -> None:
+    def _run_optional(self, steps: Steps[None], cancellation: Cancellation | None = None) -> None:
         try:
-            self.run(steps, None)
+            self.run(steps, cancellation)
         except Exception:
             # The token function may raise. The program's own calls report that error.
             log.debug("A background request to Kindred failed", exc_info=True)

@@ -1,4 +1,4 @@
-"""Limits the first attempts in flight to one endpoint. The other calls wait here, oldest first.
+"""Limits the calls in flight to one endpoint, by number or by size. The other calls wait here, oldest first.
 
 docs/adr/0029-automatic-batching.md in the Kindred repository explains the limits.
 """
@@ -13,6 +13,10 @@ from dataclasses import dataclass
 
 # By default, a node runs at most 1,024 operations of a stream at once.
 CALLS_MAX = 512
+# A call whose values are larger than this waits in a second window, which counts bytes.
+SMALL_BYTES_MAX = 4 * 1024
+LARGE_WINDOW_BYTES = 4 * 1024 * 1024
+LARGE_WEIGHT_MIN = 64 * 1024
 # Until the endpoint has served a stream, each call that leaves the window is a unary RPC.
 _PROBING_CALLS_MAX = 64
 # If calls wait and none has ended for this long, those in flight stop counting, so that stuck calls can't
@@ -27,15 +31,19 @@ _TIMEOUT_SHARE_MIN = 0.1
 
 @dataclass(eq=False, slots=True)
 class Slot:
-    """The calls that entered a window since it last gave up on stuck calls."""
+    """A call's place among those in flight."""
 
-    calls: int = 0
+    generation: int
+    weight: int
+    entered_at: float
 
 
 @dataclass(eq=False, slots=True)
 class Waiter:
     wake: Callable[[], object]
-    send_by: float
+    deadline: float
+    timeout: float
+    weight: int
     slot: Slot | None = None
     done: bool = False
 
@@ -43,26 +51,26 @@ class Waiter:
 class CallWindow:
     """Thread-safe. Each call must pass its slot to `leave` once."""
 
-    def __init__(self) -> None:
+    def __init__(self, limit: int = CALLS_MAX) -> None:
         self.waiting: OrderedDict[Waiter, None] = OrderedDict()
         self._lock = threading.RLock()
-        self._counted = Slot()
-        self._limit = CALLS_MAX
+        self._weight = 0
+        """The weight of the calls that entered in this generation, which ends when they are stuck."""
+        self._generation = 0
+        self._limit = limit
+        self._last_took = 0.0
         self._idle_ticks = 0
         self._tick_at = 0.0
 
-    def try_enter(self) -> Slot | None:
+    def try_enter(self, weight: int = 1) -> Slot | None:
         """Returns None if the call must wait."""
         with self._lock:
-            if self._counted.calls >= self._limit:
-                return None
-            self._counted.calls += 1
-            return self._counted
+            return self._enter(weight) if not self.waiting and self._has_room(weight) else None
 
-    def wait(self, timeout: float, wake: Callable[[], object]) -> Waiter:
+    def wait(self, timeout: float, wake: Callable[[], object], weight: int = 1) -> Waiter:
         """Queues a call. `wake` is called once, when the waiter gets its slot or is canceled."""
         now = time.monotonic()
-        waiter = Waiter(wake, now + timeout * (1 - _TIMEOUT_SHARE_MIN))
+        waiter = Waiter(wake, now + timeout, timeout, weight)
         with self._lock:
             if not self.waiting:
                 self._idle_ticks, self._tick_at = 0, now + STUCK_S / _STUCK_TICKS
@@ -77,12 +85,15 @@ class CallWindow:
                 self.waiting.pop(waiter, None)
                 waiter.done = True
                 waiter.wake()
+                self._admit()  # A lighter call may fit.
 
-    def leave(self, slot: Slot | None) -> None:
+    def leave(self, slot: Slot | None, *, succeeded: bool = False) -> None:
         if slot is not None:
             with self._lock:
-                slot.calls -= 1
-                if self.waiting and slot is self._counted:
+                if succeeded:
+                    self._last_took = time.monotonic() - slot.entered_at
+                if slot.generation == self._generation:
+                    self._weight -= slot.weight
                     self._idle_ticks = 0
                     self._admit()
 
@@ -99,13 +110,21 @@ class CallWindow:
             if now >= self._tick_at:
                 self._idle_ticks, self._tick_at = self._idle_ticks + 1, now + STUCK_S / _STUCK_TICKS
                 if self.waiting and self._idle_ticks >= _STUCK_TICKS:
-                    self._idle_ticks, self._counted = 0, Slot()
+                    self._idle_ticks, self._weight, self._generation = 0, 0, self._generation + 1
                     self.set_probing(False)
             return self._tick_at - now
 
+    def _has_room(self, weight: int) -> bool:
+        return not self._weight or self._weight + weight <= self._limit
+
+    def _enter(self, weight: int) -> Slot:
+        self._weight += weight
+        return Slot(self._generation, weight, time.monotonic())
+
     def _admit(self) -> None:
-        while self.waiting and self._counted.calls < self._limit:
+        while self.waiting and self._has_room(next(iter(self.waiting)).weight):
             waiter, _ = self.waiting.popitem(last=False)
-            if time.monotonic() < waiter.send_by:
-                waiter.slot, waiter.done = self.try_enter(), True
+            needed = max(waiter.timeout * _TIMEOUT_SHARE_MIN, min(2 * self._last_took, waiter.timeout / 2))
+            if waiter.deadline - time.monotonic() >= needed:
+                waiter.slot, waiter.done = self._enter(waiter.weight), True
                 waiter.wake()

@@ -16,6 +16,7 @@ from kindred._trace import TraceSource
 from kindred.options import Tls
 from kindred.v1.bucket_pb2_grpc import BucketServiceStub
 from kindred.v1.cluster_pb2_grpc import ClusterServiceStub
+from kindred.v1.history_pb2_grpc import HistoryServiceStub
 from kindred.v1.kv_pb2_grpc import KeyValueServiceStub
 from kindred.v1.operation_pb2_grpc import OperationServiceStub
 from kindred.v1.topology_pb2_grpc import ProbeServiceStub, TopologyServiceStub
@@ -29,15 +30,15 @@ STREAMS_MAX = 90
 
 # gRPC closes the connection of a channel that has had no streams for this long, and reopens it on demand.
 _STREAM_OPTIONS = (*CHANNEL_OPTIONS, ("grpc.client_idle_timeout_ms", 30_000))
-_STREAM_STUBS: tuple[Any, ...] = (KeyValueServiceStub, ProbeServiceStub, WatchServiceStub)
-_UNARY_STUBS: tuple[Any, ...] = (
+_STREAM_STUBS: tuple[Any, ...] = (
     KeyValueServiceStub,
     ProbeServiceStub,
     TopologyServiceStub,
-    BucketServiceStub,
-    ClusterServiceStub,
     OperationServiceStub,
+    HistoryServiceStub,
+    WatchServiceStub,
 )
+_UNARY_STUBS: tuple[Any, ...] = (*_STREAM_STUBS, BucketServiceStub, ClusterServiceStub)
 
 
 class Channel:

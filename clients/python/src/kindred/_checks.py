@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -39,11 +39,13 @@ _RULES: dict[str, _Rule] = {
     **dict.fromkeys(("absent", "present", "return_current", "keep_expiry", "reverse", "exact"), _FLAG),
     **dict.fromkeys(("include_current", "report_expiry", "omit_data", "everything", "local", "renew"), _FLAG),
     **dict.fromkeys(("direct_routing", "batching", "allow_plaintext_token"), _FLAG),
+    **dict.fromkeys(("ungrouped", "values", "return_previous", "return_value", "purge"), _FLAG),
+    **dict.fromkeys(("dry_run", "deletions_only"), _FLAG),
     **dict.fromkeys(("attempts", "update_attempts", "limit", "revision", "in_flight", "keys_max"), _INTEGER),
-    **dict.fromkeys(("replication", "warn_siblings", "max_siblings", "max_value_bytes"), _INTEGER),
-    **dict.fromkeys(("key", "prefix", "start", "end", "data"), _KEY),
-    **dict.fromkeys(("ttl", "default_ttl", "wait", "by"), _DURATION),
-    **dict.fromkeys(("bucket", "resume_token", "holder", "member"), ((str,), "a str")),
+    **dict.fromkeys(("replication", "warn_siblings", "max_siblings", "max_value_bytes", "history"), _INTEGER),
+    **dict.fromkeys(("key", "prefix", "start", "end", "data", "delimiter"), _KEY),
+    **dict.fromkeys(("ttl", "default_ttl", "wait", "by", "history_age"), _DURATION),
+    **dict.fromkeys(("bucket", "resume_token", "holder", "member", "author"), ((str,), "a str")),
     **dict.fromkeys(("context", "min_context"), ((Context, str), "a Context, or the text from str(context)")),
     **dict.fromkeys(("blind", "default_blind_write"), _member(Blind)),
     **dict.fromkeys(("handoff", "default_handoff"), _member(Handoff)),
@@ -53,7 +55,9 @@ _RULES: dict[str, _Rule] = {
     "conflict_policy": _member(ConflictPolicy),
     "on_conflict": _member(OnConflict),
     "fallback": ((Consistency,), "a sequence of Consistency members"),
-    "expire_time": ((datetime,), "a datetime with a time zone"),
+    **dict.fromkeys(("expire_time", "written_before", "to"), ((datetime,), "a datetime with a time zone")),
+    "point": ((datetime, str), "a datetime with a time zone, or the version of a history entry"),
+    "on_connection_change": ((Callable,), "a function"),  # type: ignore[dict-item]
     "request_id": ((bytes,), "16 bytes"),
     "timeout": ((int, float), "a number of seconds"),
     "path": ((Sequence,), "a str or a sequence of names"),

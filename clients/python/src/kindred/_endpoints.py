@@ -80,8 +80,9 @@ class Endpoints:
         self.reported = {}
         self.cluster.forget_survey()
 
-    def expect(self, nodes: Iterable[PlacementNode]) -> None:
+    def expect(self, nodes: Sequence[PlacementNode]) -> None:
         """Records the identities of discovered nodes. Call it before adding their addresses."""
+        self.regions.learn_members(nodes)
         listed = self.addresses[: self.configured]
         self.expected |= {
             each.address: each.identity for each in nodes if each.identity and each.address not in listed

@@ -26,6 +26,9 @@ class _Idler(Protocol):
     def before_fork(self) -> None:
         """Ends the work that keeps gRPC busy although no caller is waiting for it."""
 
+    def after_fork_in_parent(self) -> None:
+        """Resumes that work."""
+
 
 idlers: weakref.WeakSet[_Idler] = weakref.WeakSet()
 _used = False
@@ -111,6 +114,11 @@ def _before_fork() -> None:
         time.sleep(0.01)
 
 
+def _in_parent() -> None:
+    for idler in list(idlers):
+        idler.after_fork_in_parent()
+
+
 def _in_child() -> None:
     global _unusable
     _unusable = _unusable or _busy_at_fork
@@ -118,4 +126,4 @@ def _in_child() -> None:
 
 
 if hasattr(os, "register_at_fork"):  # Windows has no fork.
-    os.register_at_fork(before=_before_fork, after_in_child=_in_child)
+    os.register_at_fork(before=_before_fork, after_in_parent=_in_parent, after_in_child=_in_child)

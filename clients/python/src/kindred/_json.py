@@ -7,6 +7,7 @@ import math
 import re
 import uuid
 from decimal import Decimal
+from typing import Any
 
 from kindred.values import json_bytes
 
@@ -14,6 +15,7 @@ _DOUBLE_DIGITS_MAX = 17
 # `json.dumps` can't write a number's own digits, so such a number travels as a string with this prefix.
 _MARKER = uuid.uuid4().hex
 _MARKED_NUMBERS = re.compile(f'"{_MARKER}([^"]+)"')
+_DECODER = json.JSONDecoder()
 
 
 class _Rounded(str):
@@ -26,6 +28,18 @@ def encode(value: object) -> bytes:
     return json_bytes(value)
 
 
+def decode(data: bytes) -> Any:
+    """Works like `json.loads`, but takes half the time for a small value in UTF-8."""
+    try:
+        text = data.decode()
+        value, end = _DECODER.raw_decode(text)
+        if end == len(text):
+            return value
+    except ValueError:
+        pass  # The next line handles whitespace and other encodings, and reports any error.
+    return json.loads(data)
+
+
 def reject_rounding(data: bytes) -> None:
     """Raises a ValueError if the data contains a decimal that would be rounded when it is written back."""
     _check(json.loads(data, parse_float=_float, parse_constant=str))
@@ -33,11 +47,20 @@ def reject_rounding(data: bytes) -> None:
 
 def canonical_members(data: bytes) -> list[str]:
     """Returns the JSON of each member of an array, with sorted keys and without rounding any number."""
-    members = json.loads(data, parse_float=_float_or_marked)
+    members = parse_exactly(data)
     if not isinstance(members, list):
         raise ValueError(f"json_set_union requires JSON arrays, got {type(members).__name__}")
-    texts = (json.dumps(one, sort_keys=True, ensure_ascii=False, separators=(",", ":")) for one in members)
-    return [_MARKED_NUMBERS.sub(r"\1", text) for text in texts]
+    return [exact_text(member, sort_keys=True) for member in members]
+
+
+def parse_exactly(data: bytes) -> Any:
+    """Parses JSON into a tree that `exact_text` writes back without rounding any number."""
+    return json.loads(data, parse_float=_float_or_marked)
+
+
+def exact_text(tree: object, *, sort_keys: bool = False) -> str:
+    text = json.dumps(tree, sort_keys=sort_keys, ensure_ascii=False, separators=(",", ":"))
+    return _MARKED_NUMBERS.sub(r"\1", text)
 
 
 def _float_or_marked(text: str) -> float | str:

@@ -119,6 +119,7 @@ class Turn(ResumedStream[bool]):
     def __init__(self, operations: Operations, request: kv_pb2.WaitForLockRequest, within: float) -> None:
         super().__init__(operations, request)
         self.leaves = request.leave
+        self._lasts_in = None if request.leave else request.key.bucket
         self.within = None if within == math.inf else within
         """How many seconds the caller is willing to wait."""
 

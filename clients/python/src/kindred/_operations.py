@@ -8,10 +8,12 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, NamedTuple, cast
 
+import grpc
+
 from kindred import _wire
 from kindred._attempts import Attempts, resending
 from kindred._batching import FIELDS, MOVED
-from kindred._checks import check_options
+from kindred._checks import check, check_options
 from kindred._default_levels import LinearizableBuckets
 from kindred._endpoints import Endpoints
 from kindred._failure import Failure
@@ -19,7 +21,7 @@ from kindred._placement import ListedReplicas, Placements
 from kindred._requests import Requests
 from kindred._settings import Settings
 from kindred._start_deadline import CLOCK_LIFETIME_S, KEY_WRITES, StartDeadline
-from kindred._steps import Background, Call, Probe, Sleep, Steps
+from kindred._steps import Background, Call, Probe, Sleep, Steps, is_for_lease
 from kindred._update_queue import UpdateQueue
 from kindred.conditions import CompareResult, NotApplied
 from kindred.errors import KindredError, Outcome
@@ -115,6 +117,7 @@ class Operations:
         keep_expiry: bool = False,
         inherits_expiry: bool = False,
         prefers_default_ttl: bool = False,
+        return_previous: bool = False,
         write: WriteOptions | None = None,
     ) -> Steps[PutResult]:
         request = self.requests.put(bucket, key, value, context, blind, ttl, expire_time, keep_expiry, write)
@@ -122,11 +125,15 @@ class Operations:
             request.inherits_expiry = True
         if prefers_default_ttl:
             request.prefers_default_ttl = True
+        if return_previous is not False:
+            _set_flag(request, "return_previous", return_previous)
         response: kv_pb2.PutResponse = yield from self._write(
             "Put", request, bucket, request.key.key, inherited=write is None
         )
         if self.placements is not None:
             self.placements.saw(bucket, response.report.topology_epoch)
+        if return_previous:
+            _wire.require_state(response, "previous")
         return _wire.put_result(response)
 
     def delete(
@@ -136,14 +143,20 @@ class Operations:
         *,
         context: Context | str | None = None,
         blind: Blind | None = None,
+        return_previous: bool = False,
+        purge: bool = False,
         write: WriteOptions | None = None,
     ) -> Steps[PutResult]:
         request = self.requests.delete(bucket, key, context, blind, write)
+        _set_flag(request, "return_previous", return_previous)
+        _set_flag(request, "purge", purge)
         response: kv_pb2.DeleteResponse = yield from self._write(
             "Delete", request, bucket, request.key.key, inherited=write is None
         )
         if self.placements is not None:
             self.placements.saw(bucket, response.report.topology_epoch)
+        if return_previous:
+            _wire.require_state(response, "previous")
         return _wire.put_result(response)
 
     def put_if_absent(
@@ -209,12 +222,16 @@ class Operations:
         ttl: timedelta | float | None = None,
         expire_time: datetime | None = None,
         context: Context | str | None = None,
+        return_value: bool = False,
         write: WriteOptions | None = None,
     ) -> Steps[TouchResult]:
         request = self.requests.touch(bucket, key, ttl, expire_time, context, write)
+        _set_flag(request, "return_value", return_value)
         response: kv_pb2.TouchResponse = yield from self._write(
             "Touch", request, bucket, request.key.key, inherited=write is None
         )
+        if return_value and response.applied:
+            _wire.require_state(response, "current")
         return _wire.touch_result(response)
 
     def change(
@@ -277,9 +294,12 @@ class Operations:
         steps = self._unary("Transact", request, bucket, key, request.options.request_id)
         return resending(steps) if request.options.retry and request.mutations else steps
 
-    def read(self, method: str, request: Any) -> Steps[Any]:
+    def read(self, method: str, request: Any, bucket: str = "", *, inherited: bool = False) -> Steps[Any]:
         """Makes a read-only call that any node can serve."""
-        return self._unary(method, request, "", None)
+        return self._unary(method, request, bucket, None, inherited=inherited)
+
+    def revert(self, request: Any, bucket: str, *, inherited: bool) -> Steps[Any]:
+        return self._write("Revert", request, bucket, None, inherited=inherited)
 
     def retry_pipelined(
         self, method: str, request: Any, bucket: str, inherited: bool, first: FirstAttempt
@@ -298,7 +318,7 @@ class Operations:
         method: str,
         request: Any,
         bucket: str,
-        key: bytes,
+        key: bytes | None,
         attempts: Attempts | None = None,
         *,
         inherited: bool = False,
@@ -365,17 +385,19 @@ class Operations:
         monitored = self.endpoints.monitored and not (pipelined and request_id)
         cluster_clock = self.endpoints.clock
         start = StartDeadline(cluster_clock, method, request) if monitored and method in KEY_WRITES else None
-        size = _value_bytes(method, request) if monitored else 0
+        value_bytes = _value_bytes(method, request)
+        size = value_bytes if monitored else 0
         while True:
             if pipelined and not tried:
                 endpoint = pipelined.endpoint
             elif to_leader and replicas and not (tried or left) and self.endpoints.may_lead(replicas[0]):
                 endpoint = replicas[0]
             else:
-                endpoint = self.endpoints.pick(replicas, tried or left, batchable)
+                endpoint = self.endpoints.pick(replicas, [*tried, *left] if left else tried, batchable)
             health = self.endpoints.health[endpoint]
             is_unchecked = start is not None and now - health.ended_at > CLOCK_LIFETIME_S
-            if (is_unchecked or cluster_clock.uploads.is_long(size)) and not health.ejected:
+            needs_probe = is_unchecked or cluster_clock.uploads.is_long(size)
+            if needs_probe and not health.ejected and not is_for_lease(request):
                 # Without the cluster's clock, or with a long deadline, a write couldn't leave a frozen node.
                 yield Probe(endpoint, (deadline - now) / 2)
                 now = self.clock()
@@ -385,8 +407,16 @@ class Operations:
                 endpoint = yield from regions.near(origin, endpoint, deadline - now)
                 now = self.clock()
             upload = cluster_clock.uploads.begin(size, now, deadline - now) if size else None
-            call = Call(method, request, endpoint, deadline - now, batchable, may_move=not left)
-            if monitored and (attempts.left if attempts else settings.attempts) > 1:
+            call = Call(
+                method,
+                request,
+                endpoint,
+                deadline - now,
+                batchable,
+                may_move=not left,
+                value_bytes=value_bytes,
+            )
+            if monitored and method != "Revert" and (attempts.left if attempts else settings.attempts) > 1:
                 # Reads and transactions are safe to resend at once.
                 call.window = 0.0
                 if start:
@@ -441,19 +471,50 @@ class Operations:
             yield from regions.wait(deadline - self.clock(), attempts.outcome, request_id)
             now = self.clock()
 
+    def learn_members(self, bucket: str) -> Steps[bool | None]:
+        """Fetches a bucket's placement. Returns whether it offers members, or None if a retry may help."""
+        if self.listed is None:
+            reply = yield from self._ask_placement(bucket, (), self.settings.timeout)
+            self._store_placement(bucket, reply)
+        else:
+            reply = yield from self._ask_listed(self.listed, _wire.bucket_name(bucket))
+        if isinstance(reply, Failure):
+            return None if reply.transient or reply.code is grpc.StatusCode.DEADLINE_EXCEEDED else False
+        return any(node.identity for node in reply.nodes)
+
     def _fetch_listed(self, listed: ListedReplicas, bucket: str) -> Steps[None]:
-        request = topology_pb2.GetPlacementRequest(bucket=bucket, endpoints=listed.addresses)
-        reply = yield Call("GetPlacement", request, self.endpoints.pick(), self.settings.timeout, window=0.0)
+        yield from self._ask_listed(listed, bucket)
+
+    def _ask_listed(self, listed: ListedReplicas, bucket: str) -> Steps[Any]:
+        reply = yield from self._ask_placement(bucket, listed.addresses, self.settings.timeout)
+        if not isinstance(reply, Failure) and (members := listed.successors(reply)):
+            reply = yield from self._ask_placement(bucket, members, self.settings.timeout)
         if not isinstance(reply, Failure):
             listed.store(bucket, reply, self.clock())
+        return reply
 
     def fetch_placement(self, bucket: str, timeout: float = _PLACEMENT_TIMEOUT_S) -> Steps[None]:
         """Fetches the placement of a bucket. Keeps the cached placement if the request fails."""
-        request = topology_pb2.GetPlacementRequest(bucket=_wire.bucket_name(bucket))
-        reply = yield Call("GetPlacement", request, self.endpoints.pick(), timeout, window=0.0)
+        self._store_placement(bucket, (yield from self._ask_placement(bucket, (), timeout)))
+
+    def _ask_placement(self, bucket: str, addresses: Sequence[str], timeout: float) -> Steps[Any]:
+        request = topology_pb2.GetPlacementRequest(bucket=_wire.bucket_name(bucket), endpoints=addresses)
+        endpoint = self.endpoints.pick()
+        reply = yield Call("GetPlacement", request, endpoint, timeout, window=0.0)
+        if isinstance(reply, Failure) and reply.no_connection:
+            self.endpoints.broke(endpoint)
+        return reply
+
+    def _store_placement(self, bucket: str, reply: Any) -> None:
         if self.placements is not None and not isinstance(reply, Failure):
             self.endpoints.expect(reply.nodes)
             self.placements.store(bucket, reply, self.clock())
+
+
+def _set_flag(request: Any, name: str, value: bool) -> None:
+    check(name, value)
+    if value:
+        setattr(request, name, True)
 
 
 def _value_bytes(method: str, request: Any) -> int:

@@ -162,6 +162,8 @@ class ListedReplicas:
         self.led: dict[str, bool] = {}
         """For each bucket, whether a partition's first replica is its preferred leader."""
         self._offset = random.randrange(1 << 20)
+        self._offered_region: str | None = None
+        """The region of the members that the cluster last offered."""
 
     @property
     def addresses(self) -> list[str]:
@@ -169,6 +171,16 @@ class ListedReplicas:
 
     def clear(self) -> None:
         self._tables.clear()
+        self._offered_region = None
+
+    def successors(self, response: topology_pb2.GetPlacementResponse) -> list[str]:
+        """Returns the addresses to list instead if the cluster has stopped offering its members.
+
+        It stops when one of the client's endpoints has left it.
+        """
+        if any(node.identity for node in response.nodes):
+            return []
+        return [node.address for node in response.nodes if node.region == self._offered_region]
 
     def should_fetch(self, name: str, now: float) -> bool:
         """Returns True if the caller should fetch the bucket's placement in the background."""
@@ -198,6 +210,7 @@ class ListedReplicas:
         self._endpoints.discovery.received(response)
         listed, advertised = self.addresses, [node.address for node in response.nodes]
         offered = {node.address for node in response.nodes if node.identity}
+        self._offered_region = next((node.region for node in response.nodes if node.identity), None)
         # Any other address may belong to a load balancer, which routing would starve of requests.
         identified = len(listed) > 1 and all(advertised.count(address) == 1 for address in listed)
         self.led[name] = response.first_leads

@@ -20,7 +20,7 @@ from kindred._failover_policy import FailoverPolicy, NodeHealth
 from kindred._failure import Failure, from_rpc_error
 from kindred._steps import Call, Sleep, Steps
 from kindred.errors import InvalidRequestError, KindredError, Outcome
-from kindred.v1.topology_pb2 import GetTopologyRequest, GetTopologyResponse, Node
+from kindred.v1.topology_pb2 import GetTopologyRequest, GetTopologyResponse, Node, PlacementNode
 
 if TYPE_CHECKING:
     from kindred._endpoints import Endpoints
@@ -107,6 +107,13 @@ class Regions:
         if endpoint in self._endpoints.cluster.foreign:
             return False
         return self.policy is None or self._of(endpoint) == self.policy.region
+
+    def learn_members(self, nodes: Sequence[PlacementNode]) -> None:
+        """Records the regions of members that may have joined since the probes ended."""
+        if self.policy is not None:
+            for node in nodes:
+                if node.region:
+                    self._region_of.setdefault(node.address, node.region)
 
     def cluster_decided(self, has_switched: bool) -> None:
         with self._lock:

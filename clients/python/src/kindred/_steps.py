@@ -9,7 +9,7 @@ import math
 from collections.abc import Callable, Generator
 from concurrent.futures import Future
 from dataclasses import dataclass
-from typing import Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from google.protobuf.message import Message
 
@@ -17,7 +17,19 @@ from kindred._trace import Trace
 from kindred.v1.kv_pb2 import DeleteRequest, TouchRequest
 from kindred.v1.types_pb2 import CONSISTENCY_LEVEL_LINEARIZABLE
 
+if TYPE_CHECKING:
+    from kindred._streams import ResumedStream
+
 T = TypeVar("T")
+
+
+def is_for_lease(request: Message) -> bool:
+    """Returns True if a request has the form in which a lock's holder renews or releases it."""
+    return (
+        isinstance(request, (TouchRequest, DeleteRequest))
+        and bool(request.context)
+        and request.options.consistency == CONSISTENCY_LEVEL_LINEARIZABLE
+    )
 
 
 @dataclass(slots=True)
@@ -40,16 +52,12 @@ class Call:
     """True if the call may get the reply `MOVED`."""
     waited: float = 0.0
     """Set to how long the call waited for its endpoint to have room."""
+    value_bytes: int = 0
+    """The size of the values in a put or transaction."""
 
     @property
     def is_for_lease(self) -> bool:
-        """True if the request has the form in which a lock's holder renews or releases it."""
-        request = self.request
-        return (
-            isinstance(request, (TouchRequest, DeleteRequest))
-            and bool(request.context)
-            and request.options.consistency == CONSISTENCY_LEVEL_LINEARIZABLE
-        )
+        return is_for_lease(self.request)
 
     def unary_after(self, seconds: float) -> Call:
         """Returns the same attempt as a unary RPC, with the time that is left."""
@@ -101,7 +109,14 @@ class Background:
     steps: Steps[None]
 
 
-Step: TypeAlias = Call | Probe | Sleep | Wait | Apply | Background
+@dataclass(frozen=True, slots=True)
+class Collect:
+    """Runs a stream to its end. The generator receives the list of its items, or its `KindredError`."""
+
+    stream: ResumedStream[Any]
+
+
+Step: TypeAlias = Call | Probe | Sleep | Wait | Apply | Background | Collect
 
 Steps: TypeAlias = Generator[Step, Any, T]
 """An operation that returns T."""

@@ -29,7 +29,7 @@ class ResumedStream(ABC, Generic[R]):
     Call `_start` whenever the caller starts iterating. Until `_over` is true, send the request that
     `_begin` returns to `_endpoint`. Pass each message to `_items`, and then to `_used` after the caller
     has consumed those items. When the call ends, call `_ended`, which returns the delay before the next
-    call.
+    call. Finally, run `_conclude`.
     """
 
     _method: str
@@ -39,6 +39,11 @@ class ResumedStream(ABC, Generic[R]):
 
     A proxy responds to keepalive pings itself, so only silence reveals a frozen node behind it.
     """
+
+    _is_watch = False
+    """True if the stream waits out a few seconds of silence before it leaves its node."""
+    _lasts_in: str | None = None
+    """The bucket of a stream that lasts indefinitely, during which the client follows the members."""
 
     def __init__(self, operations: Operations, request: Any) -> None:
         self._operations = operations
@@ -92,8 +97,16 @@ class ResumedStream(ABC, Generic[R]):
     def _used(self, message: Any) -> None:
         self._request.resume_token = message.resume_token
 
+    def _conclude(self) -> Steps[None]:
+        """Raises any error that had to wait for the last item."""
+        yield from ()
+
+    def _resume_within(self) -> float:
+        """Returns how long the stream may take to resume."""
+        return self._operations.settings.timeout
+
     def _ended(self, failure: Failure | None) -> float:
-        """Returns the delay before resuming. Raises on a permanent failure or when `timeout` elapses."""
+        """Returns the delay before resuming. Raises on a permanent failure or when it takes too long."""
         operations = self._operations
         if failure and not failure.closed and self._has_moved():
             failure = None
@@ -108,27 +121,44 @@ class ResumedStream(ABC, Generic[R]):
             operations.endpoints.broke(self._endpoint)
         now = operations.clock()
         if self._attempts is None:
-            self._attempts = Attempts(sys.maxsize, now + operations.settings.timeout, write=False)
+            self._attempts = Attempts(sys.maxsize, now + self._resume_within(), write=False)
         if failure.over_quota:
-            self._attempts.deadline = (
-                now + max(failure.retry_after, DELAY_MAX_S) + operations.settings.timeout
-            )
+            self._attempts.deadline = now + max(failure.retry_after, DELAY_MAX_S) + self._resume_within()
         address = operations.endpoints.addresses[self._endpoint]
         delay = self._attempts.failed(failure, address, now, operations.jitter())
         if delay is None:
             raise self._attempts.error()
-        self._tried.append(self._endpoint)
+        # An endless stream must be able to return to a member that it has tried before.
+        self._tried = [*self._tried, self._endpoint][-operations.endpoints.configured :]
         return delay
+
+
+class OneStream(ResumedStream[R]):
+    """A stream that isn't resumed. Each iteration makes one call, and raises if that call fails."""
+
+    def _start(self) -> None:
+        super()._start()
+        self._over = False
+
+    def _resume_within(self) -> float:
+        return 0.0
+
+    def _used(self, message: Any) -> None:
+        pass
 
 
 def key_range(bucket: str, bounds: RangeOptions) -> types_pb2.KeyRange:
     prefix, start, end = bounds.get("prefix") or b"", bounds.get("start") or b"", bounds.get("end") or b""
     key = _wire.key_bytes
-    # An empty group selects only ungrouped keys. Grouped keys are excluded because the results don't include
-    # group names.
     name, group = _wire.split_place(bucket)
+    # An empty group selects the ungrouped keys, and no group selects the whole bucket.
+    is_whole = not (group or prefix or start or end or bounds.get("ungrouped"))
     return types_pb2.KeyRange(
-        bucket=name, group=group.encode(), prefix=key(prefix), start=key(start), end=key(end)
+        bucket=name,
+        group=None if is_whole else group.encode(),
+        prefix=key(prefix),
+        start=key(start),
+        end=key(end),
     )
 
 

@@ -4,21 +4,21 @@ from __future__ import annotations
 
 import inspect
 import itertools
-import json
 import types
 import typing
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
-from typing import Any, Final, Generic, TypeAlias, TypeVar
+from typing import Any, Final, Generic, TypeAlias, TypeVar, cast
 
 import grpc
 
 from kindred import _admin, _batch, _json, _update, _wire
 from kindred._batch import Batch, BatchItem, Delete, Put
-from kindred._checks import check, check_function, wrong_type
+from kindred._checks import check, check_function, check_options, wrong_type
 from kindred._operations import Operations
 from kindred._steps import Steps
+from kindred._unknown_fields import LossError, keep_unknown
 from kindred._update import KEEP, Verdict
 from kindred._write_many import BATCH_KEYS_MAX, WriteMany
 from kindred.conditions import NotApplied
@@ -31,11 +31,14 @@ from kindred.errors import (
     Outcome,
     Reason,
 )
-from kindred.options import Blind, ReadOptions
+from kindred.history import History, HistoryPoint, history
+from kindred.options import Blind, ListOptions, ReadOptions, ScanOptions, WatchOptions
 from kindred.resolvers import json_set_union, last_writer
+from kindred.scan import KEYS, SKIP, STATES, BaseScan, groups_request, scan_request
 from kindred.transaction import Snapshot, get_together, key_list
-from kindred.values import Absent, Conflict, Found, GetResult, KeyState, Merged, Value, Version
-from kindred.watch import Changed, Gap, Synced, WatchEvent
+from kindred.v1 import kv_pb2
+from kindred.values import Absent, Conflict, Found, GetResult, KeyState, Merged, TouchResult, Value, Version
+from kindred.watch import BaseWatch, Changed, Gap, Synced, WatchEvent
 
 V = TypeVar("V")
 D = TypeVar("D")
@@ -52,6 +55,8 @@ class Codec(Generic[V]):
     """Converts the values of a typed bucket to and from bytes. For a Pydantic model, use this codec::
 
     Codec(User.model_dump_json, User.model_validate_json)
+
+    If the content type is JSON, an update keeps the stored fields and values that the codec doesn't know.
     """
 
     encode: Callable[[V], bytes | str]
@@ -82,6 +87,8 @@ class ValueChanged(Generic[V]):
     """See `Changed.replayed`."""
     holds_none: bool = False
     """True if the key exists and its value is None."""
+    group: str = ""
+    """The key's group, or an empty string."""
 
 
 @dataclass(frozen=True)
@@ -90,6 +97,17 @@ class ValueUnreadable:
 
     key: str
     error: DecodeError | ConflictError
+    group: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Child:
+    """A key or a folder in one level of a tree."""
+
+    key: str
+    """The whole key. A folder's key ends with the delimiter, or is empty if the folder is a whole group."""
+    is_folder: bool
+    group: str = ""
 
 
 BucketEvent: TypeAlias = ValueChanged[V] | ValueUnreadable | Gap | Synced
@@ -118,7 +136,7 @@ class TypedOperations(Generic[V]):
         read = settings.read and replace(settings.read, on_conflict=None, omit_data=False)
         self.operations = operations.with_settings(replace(settings, read=read))
         self.name = name
-        self._codec: Codec[V] = codec or Codec(_json.encode, json.loads)
+        self._codec: Codec[V] = codec or Codec(_json.encode, _json.decode)
         self._is_json = codec is None
         self._resolver = resolver
 
@@ -165,8 +183,54 @@ class TypedOperations(Generic[V]):
         stored = self.encode(value)
         yield from self.operations.put(self.name, key_bytes(key), stored, blind=Blind.OVERWRITE, ttl=ttl)
 
-    def delete(self, key: str | bytes) -> Steps[None]:
-        yield from self.operations.delete(self.name, key_bytes(key), blind=Blind.OVERWRITE)
+    def delete(self, key: str | bytes, purge: bool) -> Steps[None]:
+        yield from self.operations.delete(self.name, key_bytes(key), blind=Blind.OVERWRITE, purge=purge)
+
+    def take(self, key: str | bytes, default: D) -> Steps[V | D]:
+        steps = self.operations.delete(self.name, key_bytes(key), blind=Blind.OVERWRITE, return_previous=True)
+        return self._returned(key, (yield from steps).previous, default)
+
+    def get_and_touch(
+        self, key: str | bytes, default: D, ttl: timedelta | float | None, expire_time: datetime | None
+    ) -> Steps[V | D]:
+        touched = yield from self._touch(key, ttl, expire_time, return_value=True)
+        return self._returned(key, touched.current if touched else None, default)
+
+    def _returned(self, key: str | bytes, state: KeyState | None, default: D) -> V | D:
+        """Returns the value that a successful write has found."""
+        try:
+            return default if state is None else self._value(key, state, default)
+        except KindredError as error:
+            error.outcome, error.safe_to_retry = Outcome.APPLIED, False
+            raise
+
+    def history(self, key: str | bytes, limit: int | None, at: HistoryPoint | None) -> Steps[History[V]]:
+        return history(
+            self.operations,
+            self.name,
+            key_bytes(key),
+            lambda value: self._decode(key, value.data),
+            limit=limit,
+            at=at,
+        )
+
+    def get_at(self, key: str | bytes, point: HistoryPoint, default: D) -> Steps[V | D]:
+        check("point", point)
+        found = yield from self.history(key, None, point)
+        values: list[Any] = []
+        for entry in reversed(found.entries):
+            if entry.error is not None:
+                raise entry.error
+            if not entry.deleted:
+                values.append(entry.value)
+        if not values or len(found.entries) == 1:
+            return values[0] if values else default
+        if self._resolver is None:
+            message = (
+                f'key {key_text(key)!r} had siblings, but bucket "{self.name}" has no resolver of its own'
+            )
+            raise ConflictError(message, versions=(), context=found.context)
+        return self._resolver(values)
 
     def put_if_absent(self, key: str | bytes, value: V, ttl: timedelta | float | None) -> Steps[bool]:
         stored = self.encode(value)
@@ -194,11 +258,24 @@ class TypedOperations(Generic[V]):
     def touch(
         self, key: str | bytes, ttl: timedelta | float | None, expire_time: datetime | None
     ) -> Steps[bool]:
+        return bool((yield from self._touch(key, ttl, expire_time)))
+
+    def _touch(
+        self,
+        key: str | bytes,
+        ttl: timedelta | float | None,
+        expire_time: datetime | None,
+        *,
+        return_value: bool = False,
+    ) -> Steps[TouchResult | None]:
         name = key_bytes(key)
         for touches in itertools.count(1):
             try:
-                touched = yield from self.operations.touch(self.name, name, ttl=ttl, expire_time=expire_time)
-                return touched.applied
+                return (
+                    yield from self.operations.touch(
+                        self.name, name, ttl=ttl, expire_time=expire_time, return_value=return_value
+                    )
+                )
             except KindredError as error:
                 has_siblings = error.reason is Reason.CONFLICT and error.outcome is Outcome.NOT_APPLIED
                 if not has_siblings or touches == _TOUCHES_MAX:
@@ -210,7 +287,7 @@ class TypedOperations(Generic[V]):
                 # Only the merge was applied, so its error must not be reported as that of the touch.
                 if not error.applied:
                     raise
-        return False
+        return None
 
     def _merge_siblings(self, key: str | bytes) -> Steps[bool]:
         """Returns False if the key is absent."""
@@ -243,7 +320,7 @@ class TypedOperations(Generic[V]):
         check_function("change", change)
         wanted: list[V] = []
 
-        def encoded(value: V) -> Value:
+        def encoded(value: V, current: Value | None) -> Value:
             # None usually comes from a function that lacks a return statement.
             if value is None or isinstance(value, Verdict):
                 name = "None" if value is None else value.name
@@ -252,14 +329,14 @@ class TypedOperations(Generic[V]):
                     "key, raise to leave it unchanged, or use Client.update"
                 )
             wanted.append(value)
-            return self.encode(value)
+            return self._replacing(key, value, [current] if current else [])
 
-        async def encoded_later(value: Any) -> Value:
-            return encoded(await value)
+        async def encoded_later(value: Any, current: Value | None) -> Value:
+            return encoded(await value, current)
 
         def apply(current: Value | None) -> Any:
-            value = change(None if current is None else self._decode(key, current, writes=True))
-            return encoded_later(value) if inspect.isawaitable(value) else encoded(value)
+            value = change(None if current is None else self._decode(key, current.data, writes=True))
+            return encoded_later(value, current) if inspect.isawaitable(value) else encoded(value, current)
 
         result = yield from _update.update(
             self.operations,
@@ -271,33 +348,71 @@ class TypedOperations(Generic[V]):
             keep_expiry=ttl is None,
         )
         # If another client has already deleted the key again, return what this update wrote.
-        return wanted[-1] if result.value is None else self._decode(key, result.value)
+        return wanted[-1] if result.value is None else self._decode(key, result.value.data)
 
-    def delete_prefix(self, prefix: str | bytes, everything: bool, local: bool) -> Steps[int]:
+    def delete_prefix(
+        self, prefix: str | bytes, everything: bool, local: bool, ungrouped: bool
+    ) -> Steps[int]:
         check("prefix", prefix)
-        steps = _admin.delete_prefix(self.operations, self.name, key_bytes(prefix), everything, local)
+        steps = _admin.delete_prefix(
+            self.operations, self.name, key_bytes(prefix), everything, local, ungrouped
+        )
         return (yield from steps).deleted
 
-    def entries(self, key: bytes, state: KeyState, unreadable: list[KindredError]) -> list[tuple[str, V]]:
-        """Returns the entry of a scanned key, if it has one. Adds the scan's first error to `unreadable`."""
-        try:
-            stored = self._stored(key, state)
-            return [] if stored is None else [(key_text(key), self._decode(key, stored))]
-        except (DecodeError, ConflictError) as error:
-            if not unreadable:
-                unreadable.append(error)
-            return []
+    def delete_range(self, start: str | bytes, end: str | bytes, local: bool) -> Steps[int]:
+        steps = _admin.delete_range(self.operations, self.name, key_bytes(start), key_bytes(end), local)
+        return (yield from steps).deleted
 
-    def event(self, event: WatchEvent) -> BucketEvent[V]:
-        if not isinstance(event, Changed):
-            return event
+    def keys(self, prefix: str | bytes, options: ListOptions) -> BaseScan[str]:
+        request = scan_request(
+            self.operations,
+            KEYS,
+            self.name,
+            _scan_options(prefix, options),
+            lambda row: key_text(_wire.key_name(row.key)),
+        )
+        return BaseScan(self.operations, request)
+
+    def entries(self, prefix: str | bytes, options: ListOptions) -> BaseScan[tuple[str, V]]:
+        request = scan_request(
+            self.operations, STATES, self.name, _scan_options(prefix, options), self._entry_of
+        )
+        return BaseScan(self.operations, request)
+
+    def _entry_of(self, row: kv_pb2.ScanRow) -> tuple[str, V]:
+        key = key_text(_wire.key_name(row.key))
+        if (data := _wire.only_data(row.result)) is not None:
+            return key, self._decode(key, data)
+        value = self._value(key, _wire.key_state(row.result), SKIP)
+        return cast("tuple[str, V]", SKIP if value is SKIP else (key, value))
+
+    def children(self, prefix: str | bytes, delimiter: str | bytes, options: ListOptions) -> BaseScan[Child]:
+        bounds = _scan_options(prefix, options)
+        request = scan_request(
+            self.operations,
+            KEYS,
+            self.name,
+            bounds,
+            _child_of,
+            has_groups=True,
+            delimiter=key_bytes(delimiter),
+        )
+        return BaseScan(self.operations, request)
+
+    def groups(self) -> BaseScan[str]:
+        return BaseScan(self.operations, groups_request(self.operations, self.name))
+
+    def watch(self, options: WatchOptions) -> BaseWatch[BucketEvent[V]]:
+        return _TypedWatch(self, options)
+
+    def change(self, event: Changed) -> ValueChanged[V] | ValueUnreadable:
         try:
             stored = self._stored(event.key, event.state)
-            value = None if stored is None else self._decode(event.key, stored)
+            value = None if stored is None else self._decode(event.key, stored.data)
             holds_none = stored is not None and value is None
-            return ValueChanged(key_text(event.key), value, event.replayed, holds_none)
+            return ValueChanged(key_text(event.key), value, event.replayed, holds_none, event.group)
         except (DecodeError, ConflictError) as error:
-            return ValueUnreadable(key_text(event.key), error)
+            return ValueUnreadable(key_text(event.key), error, event.group)
 
     def encode(self, value: V) -> Value:
         if inspect.isawaitable(value):
@@ -310,7 +425,7 @@ class TypedOperations(Generic[V]):
 
     def _value(self, key: str | bytes, state: KeyState, default: D) -> V | D:
         stored = self._stored(key, state)
-        return default if stored is None else self._decode(key, stored)
+        return default if stored is None else self._decode(key, stored.data)
 
     def _stored(self, key: str | bytes, state: KeyState) -> Value | None:
         if isinstance(state, Merged):
@@ -336,25 +451,70 @@ class TypedOperations(Generic[V]):
 
         def resolve(versions: Sequence[Version]) -> Value | None:
             oldest_first = sorted(versions, key=lambda version: (version.written_at, version.dot))
-            values = [self._decode(key, each.value, writes=writes) for each in oldest_first if each.value]
+            stored = [each.value for each in oldest_first if each.value]
+            values = [self._decode(key, each.data, writes=writes) for each in stored]
             if not values:
                 return None
             may_be_none = any(value is None for value in values)
             merged = resolver(values)
             if merged is None and not may_be_none:
                 raise InvalidTypeError("a typed resolver must return the merged value, not None")
-            return self.encode(merged)
+            return self._replacing(key, merged, stored if writes else [])
 
         return resolve
 
-    def _decode(self, key: str | bytes, stored: Value, *, writes: bool = False) -> V:
+    def _replacing(self, key: str | bytes, value: V, stored: Sequence[Value]) -> Value:
+        """Encodes a value, and keeps the parts of the values that it replaces that the codec doesn't know."""
+        encoded = self.encode(value)
+        if self._is_json or not stored or not encoded.content_type.partition(";")[0].endswith("json"):
+            return encoded
         try:
-            value = self._codec.decode(stored.data)
+            data = keep_unknown(
+                encoded.data,
+                [each.data for each in stored],
+                self._codec.decode,
+                lambda each: self.encode(each).data,
+            )
+        except LossError as error:
+            raise KindredError(
+                f'cannot update key {key_text(key)!r} in bucket "{self.name}" without losing data: {error}; '
+                "add, remove and edit array items in separate updates, or replace the value with put",
+                code=grpc.StatusCode.FAILED_PRECONDITION,
+                outcome=Outcome.NOT_APPLIED,
+            ) from None
+        return replace(encoded, data=data)
+
+    def _decode(self, key: str | bytes, data: bytes, *, writes: bool = False) -> V:
+        try:
+            value = self._codec.decode(data)
             if writes and self._is_json:
-                _json.reject_rounding(stored.data)
+                _json.reject_rounding(data)
         except Exception as error:
             raise DecodeError(self.name, key_text(key), str(error)) from error
         return value
+
+
+class _TypedWatch(BaseWatch[BucketEvent[V]]):
+    def __init__(self, typed: TypedOperations[V], options: WatchOptions) -> None:
+        super().__init__(typed.operations, typed.name, options)
+        self._typed = typed
+
+    def _item_of(self, event: WatchEvent) -> BucketEvent[V]:
+        return self._typed.change(event) if isinstance(event, Changed) else event
+
+
+def _scan_options(prefix: str | bytes, options: ListOptions) -> ScanOptions:
+    check_options(options, ListOptions)
+    bounds = {
+        name: key_bytes(bound)
+        for name, bound in (("start", options.get("start")), ("end", options.get("end")))
+        if bound
+    }
+    return cast("ScanOptions", {**options, **bounds, "prefix": key_bytes(prefix)})
+
+
+def _child_of(row: kv_pb2.ScanRow) -> Child:
+    return Child(key_text(_wire.key_name(row.key)), row.folder, _wire.group_name(row.key))
 
 
 def _check_resolver(resolver: object) -> None:

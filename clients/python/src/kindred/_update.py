@@ -6,7 +6,7 @@ import enum
 import itertools
 from collections.abc import Callable, Iterable
 from dataclasses import replace
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, timezone
 from typing import Any, Final, TypeAlias
 
 import grpc
@@ -21,6 +21,7 @@ from kindred.errors import ConflictError, InvalidRequestError, KindredError, Out
 from kindred.options import OnConflict, ReadOptions, WriteOptions
 from kindred.resolvers import Resolver
 from kindred.values import (
+    Absent,
     Conflict,
     Context,
     Found,
@@ -56,6 +57,16 @@ _LOST_RACE = frozenset(
 # A lower bound on the measured duration of an attempt. A coarse clock can report zero for a fast attempt.
 _ATTEMPT_MIN_S = 0.001
 
+# A key that has expired starts over without an expiration time, so only other writers can cause a repeat.
+_EXPIRIES_MAX = 3
+
+
+class _ExpiredError(Exception):
+    """The value that an update read has expired, and nothing of the update is visible."""
+
+    def __init__(self, seen: GetResult) -> None:
+        self.seen = seen
+
 
 def update(
     operations: Operations,
@@ -86,11 +97,21 @@ def update(
         # `change` never saw.
         raise InvalidRequestError("update needs all versions and data: remove PICK_LATEST or omit_data")
 
+    def outlive_expiry() -> Steps[UpdateResult]:
+        for _ in range(_EXPIRIES_MAX):
+            try:
+                return (yield from run(read))
+            except _ExpiredError as expired:
+                seen = expired.seen
+        message = f"the key expired during the update {_EXPIRIES_MAX} times"
+        raise ConflictError(message, versions=tuple(versions_of(seen)), context=seen.context)
+
     def run(read: ReadOptions | None) -> Steps[UpdateResult]:
-        nonlocal in_function
+        nonlocal in_function, write
         races = _Races(operations)
         for _ in _attempt_numbers(settings.update_attempts):
             races.start_attempt()
+            read_at = datetime.now(timezone.utc)
             if read is None:
                 seen, read = yield from read_majority(operations, bucket, key, write, min_context)
             else:
@@ -102,6 +123,10 @@ def update(
             if wanted is KEEP:
                 return UpdateResult(current, seen.context, 0)
             value = None if wanted is DELETE else _wire.value_of(wanted)
+            kept = _expire_time(seen) if value and ttl is None and expire_time is None else None
+            # A time that had passed before the read only shows that the client's clock is ahead.
+            if kept and read_at < kept <= datetime.now(timezone.utc):
+                raise _ExpiredError(seen)
             try:
                 stored = yield from _store(
                     operations,
@@ -124,6 +149,13 @@ def update(
                 if (yield from races.pause()):
                     continue
                 break
+            if (
+                kept
+                and kept <= datetime.now(timezone.utc)
+                and (yield from _is_gone(operations, bucket, key, read, stored))
+            ):
+                write = write and replace(write, request_id=None)
+                raise _ExpiredError(seen)
             if resolver is None:
                 return UpdateResult(value, stored.context, stored.versions_held)
             return (
@@ -138,7 +170,20 @@ def update(
         ) from lost
 
     name = (bucket, _wire.key_bytes(key))
-    return (yield from operations.updates.run(name, settings.timeout, run(read), lambda: in_function))
+    return (yield from operations.updates.run(name, settings.timeout, outlive_expiry(), lambda: in_function))
+
+
+def _is_gone(
+    operations: Operations, bucket: str, key: str | bytes, read: ReadOptions, stored: PutResult
+) -> Steps[bool]:
+    """Returns True if the value that an update has just written has already expired."""
+    try:
+        seen = yield from operations.get(bucket, key, replace(read, min_context=stored.context))
+    except KindredError as error:
+        error.message = f"the write was applied, but its value may have expired: {error.message}"
+        error.outcome, error.safe_to_retry = Outcome.APPLIED, False
+        raise
+    return isinstance(seen, Absent)
 
 
 def _merge_siblings(

@@ -29,6 +29,7 @@ from kindred.values import (
     Absent,
     Conflict,
     Context,
+    DetailedPutResult,
     Dot,
     Found,
     GetResult,
@@ -99,6 +100,11 @@ def place_of(key: types_pb2.Key) -> str:
 def key_name(key: types_pb2.Key) -> bytes:
     """Returns the key as callers specify it, without its bucket or group."""
     return key.group_key if key.HasField("group_key") else key.key
+
+
+def group_name(key: types_pb2.Key) -> str:
+    """Returns a key's group, or "". Other clients can write groups that aren't valid UTF-8."""
+    return key.group.decode(errors="surrogateescape")
 
 
 def value_of(value: ValueLike) -> Value:
@@ -281,10 +287,20 @@ def get_result(response: kv_pb2.GetResponse) -> GetResult:
 
 
 def key_state(response: kv_pb2.GetResponse) -> KeyState:
-    for version in response.versions:
-        if version.HasField("merged"):
-            return Merged(version.merged, Context(response.context))
+    # Indexing a repeated field is several times faster than iterating over it.
+    versions = response.versions
+    for index in range(len(versions)):
+        if versions[index].HasField("merged"):
+            return Merged(versions[index].merged, Context(response.context))
     return get_result(response)
+
+
+def only_data(response: kv_pb2.GetResponse) -> bytes | None:
+    """Returns the data of a key that has one plain value. This is much faster than `key_state`."""
+    versions = response.versions
+    if len(versions) == 1 and (version := versions[0]).HasField("value"):
+        return version.value.data
+    return None
 
 
 def merged_value(response: kv_pb2.GetResponse) -> types_pb2.MergedValue:
@@ -300,7 +316,7 @@ def merged_value(response: kv_pb2.GetResponse) -> types_pb2.MergedValue:
 def expire_time_of(response: kv_pb2.GetResponse) -> datetime | None:
     """Returns the expiration time of a key that has at most one version."""
     versions = response.versions
-    return _datetime(versions[0].expire_time) if versions and versions[0].HasField("expire_time") else None
+    return datetime_of(versions[0].expire_time) if versions and versions[0].HasField("expire_time") else None
 
 
 def _type_mismatch(response: kv_pb2.GetResponse, message: str) -> KindredError:
@@ -313,13 +329,33 @@ def _type_mismatch(response: kv_pb2.GetResponse, message: str) -> KindredError:
 
 
 def put_result(response: kv_pb2.PutResponse | kv_pb2.DeleteResponse) -> PutResult:
-    return PutResult(
+    result = PutResult(
         Context(response.context),
         _dot(response.dot),
         response.versions_held,
         _write_report(response.report),
         _revision(response),
     )
+    is_delete = isinstance(response, kv_pb2.DeleteResponse)
+    if not is_delete and not response.HasField("previous"):
+        return result
+    detailed = DetailedPutResult(*result)
+    if response.HasField("previous"):
+        detailed._previous = key_state(response.previous)
+    if isinstance(response, kv_pb2.DeleteResponse) and response.HasField("existed"):
+        detailed._existed = response.existed
+    return detailed
+
+
+def require_state(response: Any, field: str) -> None:
+    """Raises if a node has applied a write, but has ignored the request to return a state."""
+    if not response.HasField(field):
+        raise KindredError(
+            f"the write was applied, but the node didn't return the {field} state; upgrade the cluster",
+            code=grpc.StatusCode.UNIMPLEMENTED,
+            outcome=Outcome.APPLIED,
+            safe_to_retry=False,
+        )
 
 
 def _revision(response: kv_pb2.GetResponse | kv_pb2.PutResponse | kv_pb2.DeleteResponse) -> int | None:
@@ -328,7 +364,8 @@ def _revision(response: kv_pb2.GetResponse | kv_pb2.PutResponse | kv_pb2.DeleteR
 
 def touch_result(response: kv_pb2.TouchResponse) -> TouchResult:
     report = _write_report(response.report) if response.applied else None
-    return TouchResult(response.applied, Context(response.context), report)
+    current = key_state(response.current) if response.HasField("current") else None
+    return TouchResult(response.applied, Context(response.context), report, current)
 
 
 def write_outcome(response: kv_pb2.GetWriteOutcomeResponse) -> WriteOutcome:
@@ -379,8 +416,8 @@ def _version_of(version: types_pb2.Version, value: Value | None) -> Version:
         value,
         _dot(version.dot),
         tuple([_dot(entry) for entry in version.clock.entries]),
-        _datetime(version.written_at),
-        _datetime(version.expire_time) if version.HasField("expire_time") else None,
+        datetime_of(version.written_at),
+        datetime_of(version.expire_time) if version.HasField("expire_time") else None,
     )
 
 
@@ -388,7 +425,7 @@ def _dot(dot: types_pb2.Dot) -> Dot:
     return Dot(dot.replica, dot.epoch, dot.counter)
 
 
-def _datetime(timestamp: Timestamp) -> datetime:
+def datetime_of(timestamp: Timestamp) -> datetime:
     # This is exact and several times faster than ToDatetime().
     return _EPOCH + timedelta(0, timestamp.seconds, timestamp.nanos // 1_000)
 

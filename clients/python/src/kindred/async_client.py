@@ -34,6 +34,15 @@ from kindred.async_pipeline import AsyncPipeline
 from kindred.async_session import AsyncSession as AsyncSession
 from kindred.batch_results import AsyncBatchResults
 from kindred.conditions import CompareResult
+from kindred.history import (
+    History,
+    HistoryPoint,
+    RevertPrefixResult,
+    RevertResult,
+    history,
+    revert,
+    revert_prefix,
+)
 from kindred.options import (
     Blind,
     BucketSettings,
@@ -43,12 +52,24 @@ from kindred.options import (
     DataTypeOptions,
     PutIfAbsentOptions,
     ReadOptions,
+    RevertPrefixOptions,
     ScanOptions,
     WatchOptions,
     WriteOptions,
 )
 from kindred.resolvers import Resolver
-from kindred.scan import COUNT, KEYS, STATES, AsyncScan, scan_request
+from kindred.scan import (
+    COUNT,
+    KEYS,
+    STATES,
+    AsyncScan,
+    Row,
+    groups_request,
+    key_of,
+    pair_of,
+    row_of,
+    scan_request,
+)
 from kindred.transaction import AsyncTransaction, get_together
 from kindred.values import (
     Context,
@@ -62,7 +83,7 @@ from kindred.values import (
     ValueLike,
     WriteOutcome,
 )
-from kindred.watch import AsyncWatch, watch_request
+from kindred.watch import AsyncWatch
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -147,6 +168,7 @@ class AsyncClient(BaseClient):
         ttl: timedelta | float | None = None,
         expire_time: datetime | None = None,
         keep_expiry: bool = False,
+        return_previous: bool = False,
         write: WriteOptions | None = None,
     ) -> PutResult:
         """Stores a value. With a `context`, replaces exactly the versions that the context covers.
@@ -154,6 +176,7 @@ class AsyncClient(BaseClient):
         Without a context, `blind` determines what happens to the stored versions, and defaults to the
         bucket's setting. The value expires after `ttl` or at `expire_time`. With `keep_expiry`, it
         inherits the expiration time of the versions that it replaces. Otherwise, the bucket's TTL applies.
+        With `return_previous`, the result's `previous` is the state that the write replaced.
         """
         steps = self._operations.put(
             bucket,
@@ -164,6 +187,7 @@ class AsyncClient(BaseClient):
             ttl=ttl,
             expire_time=expire_time,
             keep_expiry=keep_expiry,
+            return_previous=return_previous,
             write=write,
         )
         return await self._connections.run(steps)
@@ -175,11 +199,25 @@ class AsyncClient(BaseClient):
         *,
         context: Context | str | None = None,
         blind: Blind | None = None,
+        return_previous: bool = False,
+        purge: bool = False,
         write: WriteOptions | None = None,
     ) -> PutResult:
-        """Deletes a key, and succeeds even if it is absent. A concurrently written value survives."""
+        """Deletes a key, and succeeds even if it is absent. A concurrently written value survives.
+
+        With `return_previous`, the result has the key's `previous` state, and always says whether it
+        `existed`. With `purge`, the deletion also erases the key's history.
+        """
         return await self._connections.run(
-            self._operations.delete(bucket, key, context=context, blind=blind, write=write)
+            self._operations.delete(
+                bucket,
+                key,
+                context=context,
+                blind=blind,
+                return_previous=return_previous,
+                purge=purge,
+                write=write,
+            )
         )
 
     async def touch(
@@ -190,12 +228,19 @@ class AsyncClient(BaseClient):
         ttl: timedelta | float | None = None,
         expire_time: datetime | None = None,
         context: Context | str | None = None,
+        return_value: bool = False,
         write: WriteOptions | None = None,
     ) -> TouchResult:
         """Changes only a key's expiration time. Without `ttl` or `expire_time`, the key never expires."""
         return await self._connections.run(
             self._operations.touch(
-                bucket, key, ttl=ttl, expire_time=expire_time, context=context, write=write
+                bucket,
+                key,
+                ttl=ttl,
+                expire_time=expire_time,
+                context=context,
+                return_value=return_value,
+                write=write,
             )
         )
 
@@ -246,6 +291,50 @@ class AsyncClient(BaseClient):
     ) -> WriteOutcome:
         """Checks whether a write with an unknown outcome was applied. Pass `KindredError.request_id`."""
         return await self._connections.run(self._operations.write_outcome(bucket, key, request_id, read))
+
+    async def history(
+        self,
+        bucket: str,
+        key: str | bytes,
+        *,
+        limit: int | None = None,
+        at: HistoryPoint | None = None,
+        read: ReadOptions | None = None,
+    ) -> History[Value]:
+        """Returns the writes of a key, newest first, or only those that made up its state at a point."""
+        steps = history(
+            self._operations, bucket, _wire.key_bytes(key), _wire.value_of, limit=limit, at=at, read=read
+        )
+        return await self._connections.run(steps)
+
+    async def revert(
+        self,
+        bucket: str,
+        key: str | bytes,
+        *,
+        to: HistoryPoint | None = None,
+        dry_run: bool = False,
+        write: WriteOptions | None = None,
+    ) -> RevertResult:
+        """Restores a key to a time or a version, or else to its state before the latest write.
+
+        A revert is a new write, and never replaces a change that it hasn't read.
+        """
+        return await self._connections.run(
+            revert(self._operations, bucket, _wire.key_bytes(key), to, dry_run, write)
+        )
+
+    async def revert_prefix(
+        self, bucket: str, prefix: str | bytes, *, to: datetime, **options: Unpack[RevertPrefixOptions]
+    ) -> RevertPrefixResult:
+        """Restores the keys under a prefix to their state at a time. It isn't atomic.
+
+        It restores deleted keys, deletes newer ones, and skips those that are written during the call. If it
+        fails with the outcome UNKNOWN, call it again with the `written_before` that the error names.
+        """
+        return await self._connections.run(
+            revert_prefix(self._operations, bucket, key_bytes(prefix), to, options)
+        )
 
     async def homes(self, bucket: str, key: str | bytes) -> list[str]:
         """Returns the node IDs of a key's replicas, or an empty list if direct routing is off."""
@@ -386,30 +475,73 @@ class AsyncClient(BaseClient):
 
     def scan(self, bucket: str, **options: Unpack[ScanOptions]) -> AsyncScan[bytes]:
         """Scans the keys of a bucket, a group or a range."""
-        request = scan_request(self._operations, KEYS, bucket, options)
+        request = scan_request(self._operations, KEYS, bucket, options, key_of)
         return AsyncScan(self._operations, request, self._connections)
 
     def scan_values(self, bucket: str, **options: Unpack[ScanOptions]) -> AsyncScan[tuple[bytes, KeyState]]:
         """Scans like `scan`, but yields (key, state) pairs."""
-        request = scan_request(self._operations, STATES, bucket, options)
+        request = scan_request(self._operations, STATES, bucket, options, pair_of)
         return AsyncScan(self._operations, request, self._connections)
+
+    def scan_rows(
+        self,
+        bucket: str,
+        *,
+        values: bool = False,
+        delimiter: str | bytes | None = None,
+        **options: Unpack[ScanOptions],
+    ) -> AsyncScan[Row]:
+        """Scans like `scan`, but yields rows that name each key's group, so it can cover a whole bucket.
+
+        With a `delimiter`, it lists one level of a tree, and yields one row for each folder.
+        """
+        check("values", values)
+        request = scan_request(
+            self._operations,
+            STATES if values else KEYS,
+            bucket,
+            options,
+            row_of,
+            has_groups=True,
+            delimiter=delimiter,
+        )
+        return AsyncScan(self._operations, request, self._connections)
+
+    def groups(self, bucket: str) -> AsyncScan[str]:
+        """Yields the names of a bucket's key groups."""
+        return AsyncScan(self._operations, groups_request(self._operations, bucket), self._connections)
 
     async def count(self, bucket: str, **options: Unpack[CountOptions]) -> int:
         """Returns the number of keys in a bucket, a group or a range."""
-        request = scan_request(self._operations, COUNT, bucket, cast("ScanOptions", options))
-        return await AsyncScan[None](self._operations, request, self._connections)._count()
+        request = scan_request(self._operations, COUNT, bucket, cast("ScanOptions", options), key_of)
+        return await AsyncScan(self._operations, request, self._connections)._count()
 
     async def delete_prefix(
-        self, bucket: str, prefix: str | bytes, *, everything: bool = False, local: bool = False
+        self,
+        bucket: str,
+        prefix: str | bytes,
+        *,
+        everything: bool = False,
+        local: bool = False,
+        ungrouped: bool = False,
     ) -> DeletePrefixResult:
         """Works like `Bucket.delete_prefix`, but also reports how many keys it skipped."""
         check("prefix", prefix)
-        steps = _admin.delete_prefix(self._operations, bucket, key_bytes(prefix), everything, local)
+        steps = _admin.delete_prefix(
+            self._operations, bucket, key_bytes(prefix), everything, local, ungrouped
+        )
+        return await self._connections.run(steps)
+
+    async def delete_range(
+        self, bucket: str, *, start: str | bytes = "", end: str | bytes = "", local: bool = False
+    ) -> DeletePrefixResult:
+        """Works like `Bucket.delete_range`, but also reports how many keys it skipped."""
+        steps = _admin.delete_range(self._operations, bucket, key_bytes(start), key_bytes(end), local)
         return await self._connections.run(steps)
 
     def watch(self, bucket: str, **options: Unpack[WatchOptions]) -> AsyncWatch:
         """Watches a key, a range, a group or a bucket for changes by any client."""
-        return AsyncWatch(self._operations, watch_request(bucket, options), self._connections)
+        return AsyncWatch(self._operations, bucket, options, self._connections)
 
     def pipeline(self, *, in_flight: int = IN_FLIGHT) -> AsyncPipeline:
         """Opens a pipeline, which runs up to `in_flight` operations concurrently for high throughput.

@@ -66,7 +66,8 @@ class AsyncLock:
 
     async def _renew(self) -> None:
         try:
-            await self._connections.run(_lock.keep(self._holding))
+            with self._connections.following(self._holding.operations, self._holding.bucket):
+                await self._connections.run(_lock.keep(self._holding))
         finally:
             self.lost.set()
 

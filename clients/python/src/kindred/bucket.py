@@ -6,19 +6,22 @@
 from __future__ import annotations
 
 import builtins
-from collections.abc import Callable, Generator, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime, timedelta
-from typing import Any, Generic, overload
+from typing import TYPE_CHECKING, Any, Generic, overload
 
 from kindred._blocking import Cancellation, Connections
-from kindred._typed import BucketEvent, D, TypedOperations, V, key_bytes, key_text
+from kindred._typed import BucketEvent, Child, D, TypedOperations, V, key_bytes
 from kindred._write_many import WriteMany
 from kindred.errors import KindredError
-from kindred.options import Consistency
-from kindred.scan import KEYS, STATES, Scan, scan_request
+from kindred.history import History, HistoryPoint, RevertPrefixResult, RevertResult, revert, revert_prefix
+from kindred.listing import BucketWatch, Listing
+from kindred.mirror import Mirror
+from kindred.options import Consistency, ListOptions, RevertPrefixOptions, WatchOptions
 from kindred.transaction import Snapshot, Transaction
-from kindred.values import KeyState
-from kindred.watch import Watch, watch_request
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 
 class Bucket(Generic[V]):
@@ -120,52 +123,79 @@ class Bucket(Generic[V]):
         """
         return self._connections.run(self._typed.update(key, change, ttl), self._cancellation)
 
-    def delete(self, key: str | bytes) -> None:
-        """Deletes a key, and succeeds even if it is absent."""
-        self._connections.run(self._typed.delete(key), self._cancellation)
+    def delete(self, key: str | bytes, *, purge: bool = False) -> None:
+        """Deletes a key, and succeeds even if it is absent. With `purge`, it also erases its history."""
+        self._connections.run(self._typed.delete(key, purge), self._cancellation)
 
     def delete_many(self, keys: Iterable[str | bytes]) -> None:
         """Deletes any number of keys. It sends batches and reports failures as `put_many` does."""
         self._write_many(self._typed.delete_many(keys))
 
-    def delete_prefix(self, prefix: str | bytes, *, everything: bool = False, local: bool = False) -> int:
+    def take(self, key: str | bytes, default: D | None = None) -> V | D | None:
+        """Deletes a key, and returns the value that it had, or `default`.
+
+        In a linearizable bucket, exactly one of several concurrent callers gets the value.
+        """
+        return self._connections.run(self._typed.take(key, default), self._cancellation)
+
+    def get_and_touch(
+        self,
+        key: str | bytes,
+        default: D | None = None,
+        *,
+        ttl: timedelta | float | None = None,
+        expire_time: datetime | None = None,
+    ) -> V | D | None:
+        """Works like `touch`, but returns the key's value, or `default` if the key is absent."""
+        return self._connections.run(
+            self._typed.get_and_touch(key, default, ttl, expire_time), self._cancellation
+        )
+
+    def delete_prefix(
+        self, prefix: str | bytes, *, everything: bool = False, local: bool = False, ungrouped: bool = False
+    ) -> int:
         """Deletes the keys that have a prefix, waits until the server is done, and returns their number.
 
-        An empty prefix requires `everything=True`. A key that is written during the call may survive. If
-        some keys can't be deleted, this method raises a `KindredError` with the outcome UNKNOWN. A node
-        limits its range deletions, so this method may wait for an earlier one. Canceling the call doesn't
-        stop a deletion that has started.
+        An empty prefix requires `everything=True`, and covers the groups unless you pass `ungrouped`.
+        A key that is written during the call may survive. If some keys can't be deleted, this method raises a
+        `KindredError` with the outcome UNKNOWN. A node limits its range deletions, so this method may wait
+        for an earlier one. Canceling the call doesn't stop a deletion that has started.
 
         With `local=True`, the deletion works at LOCAL_QUORUM instead of EACH_QUORUM, so writes that haven't
         arrived from other regions survive.
         """
-        return self._connections.run(self._typed.delete_prefix(prefix, everything, local), self._cancellation)
+        return self._connections.run(
+            self._typed.delete_prefix(prefix, everything, local, ungrouped), self._cancellation
+        )
 
-    # Handwritten, because only the asyncio version has to close its stream explicitly.
-    def keys(self, prefix: str | bytes = "") -> Generator[str, None, None]:
-        """Yields the keys under a prefix in the order of `list`, without fetching their values."""
-        operations = self._typed.operations
-        request = scan_request(operations, KEYS, self.name, {"prefix": key_bytes(prefix)})
-        for key in Scan[bytes](operations, request, self._connections, self._cancellation):
-            yield key_text(key)
+    def delete_range(self, *, start: str | bytes = "", end: str | bytes = "", local: bool = False) -> int:
+        """Works like `delete_prefix` for the keys from `start` up to, but not including, `end`."""
+        return self._connections.run(self._typed.delete_range(start, end, local), self._cancellation)
 
-    # Handwritten, because only the asyncio version has to close its stream explicitly.
-    def list(self, prefix: str | bytes = "") -> Generator[tuple[str, V], None, None]:
-        """Yields the (key, value) pairs under a prefix. They are unordered, except in a key group.
+    def keys(self, prefix: str | bytes = "", **options: Unpack[ListOptions]) -> Listing[str]:
+        """Yields the keys under a prefix as `list` does, without fetching their values."""
+        return Listing(self._typed.keys(prefix, options), self._connections, self._cancellation)
+
+    def list(self, prefix: str | bytes = "", **options: Unpack[ListOptions]) -> Listing[tuple[str, V]]:
+        """Yields the (key, value) pairs under a prefix, in the byte order of their keys.
 
         If some values can't be decoded or resolved, it yields all the others and then raises the first error.
+        Without a prefix or a bound, it raises if the bucket has groups, unless you pass `ungrouped`.
         """
-        operations = self._typed.operations
-        unreadable: list[KindredError] = []
-        request = scan_request(operations, STATES, self.name, {"prefix": key_bytes(prefix)})
-        for key, state in Scan[tuple[bytes, KeyState]](
-            operations, request, self._connections, self._cancellation
-        ):
-            yield from self._typed.entries(key, state, unreadable)
-        if unreadable:
-            raise unreadable[0]
+        return Listing(self._typed.entries(prefix, options), self._connections, self._cancellation)
 
-    # Handwritten, because only the asyncio version has to close its stream explicitly.
+    def children(
+        self, prefix: str | bytes = "", *, delimiter: str | bytes = "/", **options: Unpack[ListOptions]
+    ) -> Listing[Child]:
+        """Yields one level of a tree: the keys and folders directly under a prefix, such as ``"prod/"``."""
+        return Listing(
+            self._typed.children(prefix, delimiter, options), self._connections, self._cancellation
+        )
+
+    def groups(self) -> Listing[str]:
+        """Yields the names of the bucket's key groups."""
+        return Listing(self._typed.groups(), self._connections, self._cancellation)
+
     def watch(
         self,
         prefix: str | bytes = "",
@@ -173,22 +203,55 @@ class Bucket(Generic[V]):
         include_current: bool = False,
         report_expiry: bool = False,
         consistency: Consistency | None = None,
-    ) -> Generator[BucketEvent[V], None, None]:
+        ungrouped: bool = False,
+        resume_token: str | None = None,
+        on_connection_change: Callable[[KindredError | None], object] | None = None,
+    ) -> BucketWatch[BucketEvent[V]]:
         """Yields a `ValueChanged` for each change under a prefix, as well as `Gap` and `Synced` notices.
 
-        If a value can't be decoded or resolved, the watch yields `ValueUnreadable` and continues.
+        If a value can't be decoded or resolved, the watch yields `ValueUnreadable` and continues. See
+        `WatchOptions` for the options. To keep a copy of the keys, use `mirror` instead.
         """
-        request = watch_request(
-            self.name,
-            {
-                "prefix": key_bytes(prefix),
-                "include_current": include_current,
-                "report_expiry": report_expiry,
-                "consistency": consistency,
-            },
+        options: WatchOptions = {
+            "prefix": key_bytes(prefix),
+            "include_current": include_current,
+            "report_expiry": report_expiry,
+            "consistency": consistency,
+            "ungrouped": ungrouped,
+            "resume_token": resume_token,
+            "on_connection_change": on_connection_change,
+        }
+        return BucketWatch(self._typed.watch(options), self._connections, self._cancellation)
+
+    # Handwritten, because the constructor of a blocking mirror waits for the keys.
+    def mirror(self, prefix: str | bytes = "", *, ungrouped: bool = False) -> Mirror[V]:
+        """Loads the keys under a prefix into memory, and keeps them up to date until you close the mirror."""
+        return Mirror(self._typed, prefix, ungrouped, self._connections, self._cancellation)
+
+    def history(
+        self, key: str | bytes, *, limit: int | None = None, at: HistoryPoint | None = None
+    ) -> History[V]:
+        """Returns the writes of a key, newest first, or only those that made up its state at a point."""
+        return self._connections.run(self._typed.history(key, limit, at), self._cancellation)
+
+    def get_at(self, key: str | bytes, point: HistoryPoint, default: D | None = None) -> V | D | None:
+        """Returns the value that a key had at a time or a version, or `default` if it had none."""
+        return self._connections.run(self._typed.get_at(key, point, default), self._cancellation)
+
+    def revert(
+        self, key: str | bytes, *, to: HistoryPoint | None = None, dry_run: bool = False
+    ) -> RevertResult:
+        """Restores a key to a time or a version, or else to its state before the latest write."""
+        return self._connections.run(
+            revert(self._typed.operations, self.name, key_bytes(key), to, dry_run), self._cancellation
         )
-        for event in Watch(self._typed.operations, request, self._connections, self._cancellation):
-            yield self._typed.event(event)
+
+    def revert_prefix(
+        self, prefix: str | bytes, *, to: datetime, **options: Unpack[RevertPrefixOptions]
+    ) -> RevertPrefixResult:
+        """Works like `Client.revert_prefix`."""
+        steps = revert_prefix(self._typed.operations, self.name, key_bytes(prefix), to, options)
+        return self._connections.run(steps, self._cancellation)
 
     def _write_many(self, writes: WriteMany) -> None:
         for batch in writes.batches():

@@ -28,6 +28,15 @@ from kindred.batch_results import BatchResults, finish
 from kindred.bucket import Bucket
 from kindred.conditions import CompareResult
 from kindred.data_types import Counter, Extremum, Flag, Register, SharedSet
+from kindred.history import (
+    History,
+    HistoryPoint,
+    RevertPrefixResult,
+    RevertResult,
+    history,
+    revert,
+    revert_prefix,
+)
 from kindred.lock import Lock, _wait_for_turn
 from kindred.options import (
     Blind,
@@ -38,13 +47,14 @@ from kindred.options import (
     DataTypeOptions,
     PutIfAbsentOptions,
     ReadOptions,
+    RevertPrefixOptions,
     ScanOptions,
     WatchOptions,
     WriteOptions,
 )
 from kindred.pipeline import Pipeline
 from kindred.resolvers import Resolver
-from kindred.scan import COUNT, KEYS, STATES, Scan, scan_request
+from kindred.scan import COUNT, KEYS, STATES, Row, Scan, groups_request, key_of, pair_of, row_of, scan_request
 from kindred.session import Session as Session
 from kindred.transaction import Transaction, get_together
 from kindred.values import (
@@ -55,10 +65,11 @@ from kindred.values import (
     PutResult,
     TouchResult,
     UpdateResult,
+    Value,
     ValueLike,
     WriteOutcome,
 )
-from kindred.watch import Watch, watch_request
+from kindred.watch import Watch
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -160,6 +171,7 @@ class Client(BaseClient):
         ttl: timedelta | float | None = None,
         expire_time: datetime | None = None,
         keep_expiry: bool = False,
+        return_previous: bool = False,
         write: WriteOptions | None = None,
     ) -> PutResult:
         """Stores a value. With a `context`, replaces exactly the versions that the context covers.
@@ -167,6 +179,7 @@ class Client(BaseClient):
         Without a context, `blind` determines what happens to the stored versions, and defaults to the
         bucket's setting. The value expires after `ttl` or at `expire_time`. With `keep_expiry`, it
         inherits the expiration time of the versions that it replaces. Otherwise, the bucket's TTL applies.
+        With `return_previous`, the result's `previous` is the state that the write replaced.
         """
         steps = self._operations.put(
             bucket,
@@ -177,6 +190,7 @@ class Client(BaseClient):
             ttl=ttl,
             expire_time=expire_time,
             keep_expiry=keep_expiry,
+            return_previous=return_previous,
             write=write,
         )
         return self._connections.run(steps, self._cancellation)
@@ -188,11 +202,25 @@ class Client(BaseClient):
         *,
         context: Context | str | None = None,
         blind: Blind | None = None,
+        return_previous: bool = False,
+        purge: bool = False,
         write: WriteOptions | None = None,
     ) -> PutResult:
-        """Deletes a key, and succeeds even if it is absent. A concurrently written value survives."""
+        """Deletes a key, and succeeds even if it is absent. A concurrently written value survives.
+
+        With `return_previous`, the result has the key's `previous` state, and always says whether it
+        `existed`. With `purge`, the deletion also erases the key's history.
+        """
         return self._connections.run(
-            self._operations.delete(bucket, key, context=context, blind=blind, write=write),
+            self._operations.delete(
+                bucket,
+                key,
+                context=context,
+                blind=blind,
+                return_previous=return_previous,
+                purge=purge,
+                write=write,
+            ),
             self._cancellation,
         )
 
@@ -204,12 +232,19 @@ class Client(BaseClient):
         ttl: timedelta | float | None = None,
         expire_time: datetime | None = None,
         context: Context | str | None = None,
+        return_value: bool = False,
         write: WriteOptions | None = None,
     ) -> TouchResult:
         """Changes only a key's expiration time. Without `ttl` or `expire_time`, the key never expires."""
         return self._connections.run(
             self._operations.touch(
-                bucket, key, ttl=ttl, expire_time=expire_time, context=context, write=write
+                bucket,
+                key,
+                ttl=ttl,
+                expire_time=expire_time,
+                context=context,
+                return_value=return_value,
+                write=write,
             ),
             self._cancellation,
         )
@@ -263,6 +298,50 @@ class Client(BaseClient):
         """Checks whether a write with an unknown outcome was applied. Pass `KindredError.request_id`."""
         return self._connections.run(
             self._operations.write_outcome(bucket, key, request_id, read), self._cancellation
+        )
+
+    def history(
+        self,
+        bucket: str,
+        key: str | bytes,
+        *,
+        limit: int | None = None,
+        at: HistoryPoint | None = None,
+        read: ReadOptions | None = None,
+    ) -> History[Value]:
+        """Returns the writes of a key, newest first, or only those that made up its state at a point."""
+        steps = history(
+            self._operations, bucket, _wire.key_bytes(key), _wire.value_of, limit=limit, at=at, read=read
+        )
+        return self._connections.run(steps, self._cancellation)
+
+    def revert(
+        self,
+        bucket: str,
+        key: str | bytes,
+        *,
+        to: HistoryPoint | None = None,
+        dry_run: bool = False,
+        write: WriteOptions | None = None,
+    ) -> RevertResult:
+        """Restores a key to a time or a version, or else to its state before the latest write.
+
+        A revert is a new write, and never replaces a change that it hasn't read.
+        """
+        return self._connections.run(
+            revert(self._operations, bucket, _wire.key_bytes(key), to, dry_run, write), self._cancellation
+        )
+
+    def revert_prefix(
+        self, bucket: str, prefix: str | bytes, *, to: datetime, **options: Unpack[RevertPrefixOptions]
+    ) -> RevertPrefixResult:
+        """Restores the keys under a prefix to their state at a time. It isn't atomic.
+
+        It restores deleted keys, deletes newer ones, and skips those that are written during the call. If it
+        fails with the outcome UNKNOWN, call it again with the `written_before` that the error names.
+        """
+        return self._connections.run(
+            revert_prefix(self._operations, bucket, key_bytes(prefix), to, options), self._cancellation
         )
 
     def homes(self, bucket: str, key: str | bytes) -> list[str]:
@@ -419,30 +498,75 @@ class Client(BaseClient):
 
     def scan(self, bucket: str, **options: Unpack[ScanOptions]) -> Scan[bytes]:
         """Scans the keys of a bucket, a group or a range."""
-        request = scan_request(self._operations, KEYS, bucket, options)
+        request = scan_request(self._operations, KEYS, bucket, options, key_of)
         return Scan(self._operations, request, self._connections, self._cancellation)
 
     def scan_values(self, bucket: str, **options: Unpack[ScanOptions]) -> Scan[tuple[bytes, KeyState]]:
         """Scans like `scan`, but yields (key, state) pairs."""
-        request = scan_request(self._operations, STATES, bucket, options)
+        request = scan_request(self._operations, STATES, bucket, options, pair_of)
         return Scan(self._operations, request, self._connections, self._cancellation)
+
+    def scan_rows(
+        self,
+        bucket: str,
+        *,
+        values: bool = False,
+        delimiter: str | bytes | None = None,
+        **options: Unpack[ScanOptions],
+    ) -> Scan[Row]:
+        """Scans like `scan`, but yields rows that name each key's group, so it can cover a whole bucket.
+
+        With a `delimiter`, it lists one level of a tree, and yields one row for each folder.
+        """
+        check("values", values)
+        request = scan_request(
+            self._operations,
+            STATES if values else KEYS,
+            bucket,
+            options,
+            row_of,
+            has_groups=True,
+            delimiter=delimiter,
+        )
+        return Scan(self._operations, request, self._connections, self._cancellation)
+
+    def groups(self, bucket: str) -> Scan[str]:
+        """Yields the names of a bucket's key groups."""
+        return Scan(
+            self._operations, groups_request(self._operations, bucket), self._connections, self._cancellation
+        )
 
     def count(self, bucket: str, **options: Unpack[CountOptions]) -> int:
         """Returns the number of keys in a bucket, a group or a range."""
-        request = scan_request(self._operations, COUNT, bucket, cast("ScanOptions", options))
-        return Scan[None](self._operations, request, self._connections, self._cancellation)._count()
+        request = scan_request(self._operations, COUNT, bucket, cast("ScanOptions", options), key_of)
+        return Scan(self._operations, request, self._connections, self._cancellation)._count()
 
     def delete_prefix(
-        self, bucket: str, prefix: str | bytes, *, everything: bool = False, local: bool = False
+        self,
+        bucket: str,
+        prefix: str | bytes,
+        *,
+        everything: bool = False,
+        local: bool = False,
+        ungrouped: bool = False,
     ) -> DeletePrefixResult:
         """Works like `Bucket.delete_prefix`, but also reports how many keys it skipped."""
         check("prefix", prefix)
-        steps = _admin.delete_prefix(self._operations, bucket, key_bytes(prefix), everything, local)
+        steps = _admin.delete_prefix(
+            self._operations, bucket, key_bytes(prefix), everything, local, ungrouped
+        )
+        return self._connections.run(steps, self._cancellation)
+
+    def delete_range(
+        self, bucket: str, *, start: str | bytes = "", end: str | bytes = "", local: bool = False
+    ) -> DeletePrefixResult:
+        """Works like `Bucket.delete_range`, but also reports how many keys it skipped."""
+        steps = _admin.delete_range(self._operations, bucket, key_bytes(start), key_bytes(end), local)
         return self._connections.run(steps, self._cancellation)
 
     def watch(self, bucket: str, **options: Unpack[WatchOptions]) -> Watch:
         """Watches a key, a range, a group or a bucket for changes by any client."""
-        return Watch(self._operations, watch_request(bucket, options), self._connections, self._cancellation)
+        return Watch(self._operations, bucket, options, self._connections, self._cancellation)
 
     def pipeline(self, *, in_flight: int = IN_FLIGHT) -> Pipeline:
         """Opens a pipeline, which runs up to `in_flight` operations concurrently for high throughput.

@@ -68,6 +68,8 @@ class Outcome(enum.Enum):
     """The write did not happen and will never become visible."""
     UNKNOWN = 2
     """The write may be visible now or later. Retry it with the same request ID, or call `write_outcome`."""
+    APPLIED = 3
+    """The write succeeded, but the client can't return the previous or current value that you asked for."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -68,7 +68,8 @@ class Lock:
 
     def _renew(self) -> None:
         try:
-            self._connections.run(_lock.keep(self._holding), self._released)
+            with self._connections.following(self._holding.operations, self._holding.bucket):
+                self._connections.run(_lock.keep(self._holding), self._released)
         finally:
             self.lost.set()
 

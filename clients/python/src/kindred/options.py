@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, TypedDict
 
 if TYPE_CHECKING:
+    from kindred.errors import KindredError
     from kindred.values import Context
 
 
@@ -129,7 +130,7 @@ class DataTypeOptions(TypedDict, total=False):
 class RangeOptions(TypedDict, total=False):
     """A range of keys in a bucket or group. An omitted bound leaves the range open.
 
-    A range in a bucket doesn't include the keys in its groups.
+    A bucket without any bounds includes the keys in its groups. A range with a bound doesn't.
     """
 
     prefix: str | bytes
@@ -138,6 +139,8 @@ class RangeOptions(TypedDict, total=False):
     """The inclusive lower bound, in byte order."""
     end: str | bytes
     """The exclusive upper bound, in byte order."""
+    ungrouped: bool
+    """Leaves out the keys in groups, even if the range has no bounds."""
 
 
 class CountOptions(RangeOptions, total=False):
@@ -150,11 +153,41 @@ class ScanOptions(CountOptions, total=False):
     """Options for `scan` and `scan_values`."""
 
     limit: int | None
-    """The maximum number of keys to return."""
+    """Returns only this many keys, which are the first in the scan's order."""
     reverse: bool
-    """Returns keys in descending order. Requires a group, because ungrouped keys are unordered."""
+    """Returns keys in descending order."""
     resume_token: str | None
     """Resumes an earlier scan of the same keys."""
+
+
+class ListOptions(TypedDict, total=False):
+    """Options for the `list`, `keys` and `children` of a typed bucket. They work as in `ScanOptions`."""
+
+    start: str | bytes
+    end: str | bytes
+    ungrouped: bool
+    limit: int | None
+    reverse: bool
+    resume_token: str | None
+
+
+class RevertPrefixOptions(TypedDict, total=False):
+    """Options for `revert_prefix`."""
+
+    everything: bool
+    """Confirms that an empty prefix is meant to revert every key."""
+    ungrouped: bool
+    """Leaves out the keys in groups, even if the prefix is empty."""
+    dry_run: bool
+    """Reports the outcomes without writing anything."""
+    written_before: datetime | None
+    """Skips the keys that were written at or after this time. Defaults to the start of the call."""
+    deletions_only: bool
+    """Restores only the keys that have been deleted, and changes no key that has a value."""
+    author: str | None
+    """Undoes only the writes of this identity."""
+    local: bool
+    """Uses only the replicas in the client's region."""
 
 
 class WatchOptions(RangeOptions, total=False):
@@ -167,7 +200,7 @@ class WatchOptions(RangeOptions, total=False):
     report_expiry: bool
     """Reports a key as absent as soon as it or its lease expires.
 
-    This implies `include_current`, and the watch reports a gap whenever it reconnects.
+    This implies `include_current`, and the watch can report a gap whenever it reconnects.
     """
     omit_data: bool
     """Omits the data of values."""
@@ -175,6 +208,8 @@ class WatchOptions(RangeOptions, total=False):
     """The level of the reads that `Synced` refers to. Defaults to the bucket's read level."""
     resume_token: str | None
     """Resumes an earlier watch of the same keys. By default, the watch starts at the current time."""
+    on_connection_change: Callable[[KindredError | None], object] | None
+    """Is called with the error when the watch loses its connection, and with None once it has one again."""
 
 
 class PutIfAbsentOptions(TypedDict, total=False):
@@ -236,6 +271,10 @@ class BucketSettings(TypedDict, total=False):
     warn_siblings: int
     max_siblings: int
     max_value_bytes: int
+    history: int
+    """The number of writes that the history of each key keeps."""
+    history_age: timedelta | float | None
+    """How long the history keeps a write after it has been replaced."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,21 +2,42 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Iterator
-from typing import Any, NamedTuple
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Any, Generic, NamedTuple, NoReturn
+
+import grpc
 
 from kindred import _asyncio, _blocking, _wire
-from kindred._checks import check_options
+from kindred._checks import check_given, check_options
 from kindred._failure import Failure
 from kindred._operations import Operations
+from kindred._steps import Collect, Steps
 from kindred._streams import R, ResumedStream, key_range, token_bytes
-from kindred.errors import InvalidRequestError
+from kindred.errors import InvalidRequestError, KindredError
 from kindred.options import CountOptions, ReadOptions, ScanOptions
-from kindred.v1 import kv_pb2
+from kindred.v1 import kv_pb2, types_pb2
+from kindred.values import KeyState
 
 KEYS = kv_pb2.ScanRequest.CONTENT_KEYS
 STATES = kv_pb2.ScanRequest.CONTENT_VERSIONS
 COUNT = kv_pb2.ScanRequest.CONTENT_COUNT
+GROUPS = kv_pb2.ScanRequest.CONTENT_GROUPS
+
+_GROUPS_NAMED_MAX = 10
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """A key or a folder in `scan_rows`."""
+
+    key: bytes
+    """A folder's key is its prefix, including the delimiter. It is empty if the folder is a whole group."""
+    group: str = ""
+    """The key's group, or an empty string."""
+    is_folder: bool = False
+    state: KeyState | None = None
+    """None for a folder, and unless you pass ``values=True``."""
 
 
 class ScanProgress(NamedTuple):
@@ -30,10 +51,32 @@ class ScanProgress(NamedTuple):
     """The total size of the keys found, in bytes. It includes their values if the scan yields values."""
 
 
-class PreparedScan(NamedTuple):
+@dataclass(frozen=True)
+class PreparedScan(Generic[R]):
     request: kv_pb2.ScanRequest
     inherited: bool
     """True if the request's consistency level is the client's default."""
+    item_of: Callable[[kv_pb2.ScanRow], R]
+    """If it raises a `KindredError`, the scan raises the first such error after its last item."""
+    has_groups: bool
+    """True if the items have room for a key's group."""
+
+
+def key_of(row: kv_pb2.ScanRow) -> bytes:
+    return _wire.key_name(row.key)
+
+
+def pair_of(row: kv_pb2.ScanRow) -> tuple[bytes, KeyState]:
+    return _wire.key_name(row.key), _wire.key_state(row.result)
+
+
+def row_of(row: kv_pb2.ScanRow) -> Row:
+    state = _wire.key_state(row.result) if row.HasField("result") else None
+    return Row(_wire.key_name(row.key), _wire.group_name(row.key), row.folder, state)
+
+
+SKIP: Any = object()
+"""The item of a row that the scan leaves out."""
 
 
 def scan_request(
@@ -41,7 +84,14 @@ def scan_request(
     content: kv_pb2.ScanRequest.Content.ValueType,
     bucket: str,
     options: ScanOptions,
-) -> PreparedScan:
+    item_of: Callable[[kv_pb2.ScanRow], R],
+    *,
+    has_groups: bool = False,
+    delimiter: str | bytes | None = None,
+) -> PreparedScan[R]:
+    check_given(delimiter=delimiter)
+    if delimiter is not None and not delimiter:
+        raise InvalidRequestError("delimiter must not be empty")
     check_options(options, CountOptions if content == COUNT else ScanOptions)
     limit, read = options.get("limit"), options.get("read")
     if limit is not None and limit < 1:
@@ -57,14 +107,35 @@ def scan_request(
         limit=limit or 0,
         reverse=options.get("reverse", False),
         row_tokens=True,
+        delimiter=_wire.key_bytes(delimiter) if delimiter else None,
     )
-    return PreparedScan(request, options.get("read") is None)
+    return PreparedScan(request, options.get("read") is None, item_of, has_groups)
+
+
+def groups_request(operations: Operations, bucket: str, limit: int | None = None) -> PreparedScan[str]:
+    if _wire.split_place(bucket)[1]:
+        raise InvalidRequestError(f'"{bucket}" is a group; to list groups, pass only the bucket')
+    return scan_request(
+        operations, GROUPS, bucket, {"limit": limit}, lambda row: _wire.group_name(row.key), has_groups=True
+    )
+
+
+def reject_groups(operations: Operations, met: types_pb2.Key, bucket: str, advice: str) -> Steps[NoReturn]:
+    """Fails a call on a whole bucket that has met a grouped key, but has no room for its group."""
+    found = yield Collect(BaseScan(operations, groups_request(operations, bucket, _GROUPS_NAMED_MAX)))
+    groups = found if isinstance(found, list) and found else [_wire.group_name(met)]
+    raise KindredError(
+        f'bucket "{_wire.bucket_name(bucket)}" has keys in groups, such as {", ".join(map(repr, groups))}; '
+        f"pass ungrouped=True to leave them out, or {advice}",
+        code=grpc.StatusCode.FAILED_PRECONDITION,
+    )
 
 
 class BaseScan(ResumedStream[R]):
-    """A scan that yields each key once. Keys in a group are in byte order, and other keys are unordered.
+    """A scan that yields each key once. Keys are in byte order.
 
-    You can pass the keys to `get`, `delete` and other methods with the bucket or group that you scanned.
+    A whole bucket has its ungrouped keys first, and then one group after another. Only `scan_rows` can tell
+    you a key's group, so the other scans of a whole bucket raise a `KindredError` when they reach a group.
     The scan fetches more keys only as you consume them.
 
     If you iterate over the scan again, it continues from `resume_token`, which points after the last key
@@ -75,8 +146,12 @@ class BaseScan(ResumedStream[R]):
     _silence_max = 60.0  # A node normally reports progress every second.
     _request: kv_pb2.ScanRequest
 
-    def __init__(self, operations: Operations, request: PreparedScan) -> None:
+    def __init__(self, operations: Operations, request: PreparedScan[R]) -> None:
         super().__init__(operations, request.request)
+        self._item_of = request.item_of
+        self._rejects_groups = not request.has_groups and not request.request.range.HasField("group")
+        self._grouped: types_pb2.Key | None = None
+        self._unreadable: KindredError | None = None
         self._inherited = request.inherited
         self._limit = request.request.limit
         """The limit that was left before the current message."""
@@ -84,16 +159,41 @@ class BaseScan(ResumedStream[R]):
         """True if the scan has found all keys."""
         self.progress = ScanProgress(0.0, 0, 0)
 
-    def _items_of(self, message: kv_pb2.ScanResponse) -> Iterable[Any]:
-        self._limit = self._request.limit
-        has_states = self._request.content == STATES
+    def _items_of(self, message: kv_pb2.ScanResponse) -> Iterable[R]:
+        request, item_of = self._request, self._item_of
+        self._limit, is_tree = request.limit, bool(request.delimiter)
         for received, row in enumerate(message.rows, 1):
+            if self._rejects_groups and row.key.group:
+                self._grouped, self._over = row.key, True
+                return
+            if is_tree and not row.folder:
+                self._check_level(row.key)
             if token := row.resume_token:
-                self._request.resume_token = token
+                request.resume_token = token
                 if self._limit:
                     self._count_rows(received)
-            key = _wire.key_name(row.key)
-            yield (key, _wire.key_state(row.result)) if has_states else key
+            try:
+                item = item_of(row)
+            except KindredError as error:
+                self._unreadable = self._unreadable or error
+                continue
+            if item is not SKIP:
+                yield item
+
+    def _check_level(self, key: types_pb2.Key) -> None:
+        """Raises if the key belongs in a folder, which shows that the node has ignored the delimiter."""
+        keys, delimiter = self._request.range, self._request.delimiter
+        if (key.group and not keys.group) or delimiter in _wire.key_name(key)[len(keys.prefix) :]:
+            message = "the node doesn't support a delimiter; upgrade the cluster"
+            raise KindredError(message, code=grpc.StatusCode.UNIMPLEMENTED)
+
+    def _conclude(self) -> Steps[None]:
+        if self._grouped is not None:
+            advice = 'use scan_rows, or address each of groups() as "bucket/group"'
+            yield from reject_groups(self._operations, self._grouped, self._request.range.bucket, advice)
+        error, self._unreadable = self._unreadable, None
+        if error is not None:
+            raise error
 
     def _count_rows(self, received: int) -> None:
         self._request.limit = max(0, self._limit - received)
@@ -111,6 +211,8 @@ class BaseScan(ResumedStream[R]):
         return super()._ended(failure)
 
     def _used(self, message: kv_pb2.ScanResponse) -> None:
+        if self._grouped is not None:
+            return
         super()._used(message)
         self._count_rows(len(message.rows))
         progress = message.progress
@@ -125,7 +227,7 @@ class Scan(BaseScan[R], Iterable[R]):
     def __init__(
         self,
         operations: Operations,
-        request: PreparedScan,
+        request: PreparedScan[R],
         connections: _blocking.Connections,
         cancellation: _blocking.Cancellation | None,
     ) -> None:
@@ -146,7 +248,7 @@ class AsyncScan(BaseScan[R]):
     __doc__ = BaseScan.__doc__
 
     def __init__(
-        self, operations: Operations, request: PreparedScan, connections: _asyncio.Connections
+        self, operations: Operations, request: PreparedScan[R], connections: _asyncio.Connections
     ) -> None:
         super().__init__(operations, request)
         self._connections = connections

@@ -25,6 +25,15 @@ V = TypeVar("V")
 
 
 @dataclass(frozen=True, slots=True)
+class NewCount:
+    """The count of a counter after a transaction."""
+
+    key: bytes
+    path: tuple[str, ...]
+    count: int
+
+
+@dataclass(frozen=True, slots=True)
 class TransactionResult:
     """The final outcome of a transaction. It is truthy if the transaction was applied."""
 
@@ -36,6 +45,8 @@ class TransactionResult:
     """The new revision of each written key, in order. It is empty if `replayed` is true."""
     replayed: bool
     """True if this is the outcome of an earlier attempt with the same request ID."""
+    counts: tuple[NewCount, ...] = ()
+    """The counters that the transaction changed, in order, except for those that you may not read."""
 
     def __bool__(self) -> bool:
         return self.applied
@@ -181,7 +192,14 @@ class BaseTransaction(Generic[V]):
             place, key = f"{first.bucket}/{first.group.decode()}" if first.group else first.bucket, first.key
         response = yield from self._operations.transact(request, place, key)
         failed_check = response.failed_check if response.HasField("failed_check") else None
-        return TransactionResult(response.applied, failed_check, tuple(response.revisions), response.replayed)
+        counts = tuple(
+            NewCount(
+                _wire.key_name(request.mutations[each.mutation].update.key), tuple(each.path), each.value
+            )
+            for each in response.counts
+        )
+        revisions = tuple(response.revisions)
+        return TransactionResult(response.applied, failed_check, revisions, response.replayed, counts)
 
 
 class Transaction(BaseTransaction[V]):

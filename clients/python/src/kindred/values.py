@@ -310,6 +310,22 @@ class PutResult(NamedTuple):
     revision: int | None = None
     """The key's revision after this write, or None if the bucket isn't linearizable."""
 
+    @property
+    def previous(self) -> KeyState | None:
+        """The state that the write replaced. None unless you passed ``return_previous=True``."""
+        return getattr(self, "_previous", None)
+
+    @property
+    def existed(self) -> bool | None:
+        """Whether a deleted key had a value. None for a put, and if the node didn't read the key."""
+        return getattr(self, "_existed", None)
+
+
+# Programs unpack a `PutResult`, so it can't have more items.
+class DetailedPutResult(PutResult):
+    _previous: KeyState | None = None
+    _existed: bool | None = None
+
 
 @dataclass(frozen=True, slots=True)
 class TouchResult:
@@ -320,6 +336,8 @@ class TouchResult:
     context: Context
     report: WriteReport | None
     """None if the touch wasn't applied."""
+    current: KeyState | None = None
+    """The key's state after the touch. None unless you passed ``return_value=True``."""
 
     def __bool__(self) -> bool:
         return self.applied
@@ -376,7 +394,7 @@ class CounterReading:
 
 @dataclass(frozen=True, slots=True)
 class DeletePrefixResult:
-    """The result of `Client.delete_prefix`."""
+    """The result of `Client.delete_prefix` and `Client.delete_range`."""
 
     deleted: int
     skipped: int

@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from dataclasses import dataclass
 from datetime import datetime, timezone
-from typing import TypeAlias
+from typing import Any, TypeAlias
+
+import grpc
 
 from kindred import _asyncio, _blocking, _wire
+from kindred._attempts import DELAY_MAX_S
 from kindred._checks import check_options, wrong_type
+from kindred._failure import Failure
 from kindred._operations import Operations
-from kindred._streams import ResumedStream, key_range, token_bytes
-from kindred.errors import InvalidRequestError
+from kindred._steps import Sleep, Steps
+from kindred._streams import R, ResumedStream, key_range, token_bytes
+from kindred.errors import InvalidRequestError, KindredError
 from kindred.options import Consistency, WatchOptions
 from kindred.v1 import types_pb2, watch_pb2
 from kindred.values import KeyState
@@ -28,7 +34,9 @@ class Changed:
     A watch can skip intermediate states and can deliver the same state twice.
     """
     replayed: bool = False
-    """True if the watch resent this state after switching replicas. You may have seen newer states."""
+    """True if the watch has switched replicas, so you may have seen this state or a concurrent one."""
+    group: str = ""
+    """The key's group, or an empty string."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,14 +80,24 @@ def watch_request(bucket: str, options: WatchOptions) -> watch_pb2.WatchRequest:
     )
 
 
-class BaseWatch(ResumedStream[WatchEvent]):
-    """An endless stream of changes. If you stop and iterate again, it continues from `resume_token`."""
+class BaseWatch(ResumedStream[R]):
+    """An endless stream of changes. If you stop and iterate again, it continues from `resume_token`.
+
+    Once a node has accepted the watch, it reconnects until you end it. Only an error that a read wouldn't
+    retry ends it, such as PERMISSION_DENIED.
+    """
 
     _method = "Watch"
+    _is_watch = True
     _silence_max = 30.0  # A node sends a heartbeat every 10 seconds.
 
-    def __init__(self, operations: Operations, request: watch_pb2.WatchRequest) -> None:
-        super().__init__(operations, request)
+    def __init__(self, operations: Operations, bucket: str, options: WatchOptions) -> None:
+        super().__init__(operations, watch_request(bucket, options))
+        self._lasts_in = bucket
+        self._has_started = False
+        self._on_connection_change = options.get("on_connection_change")
+        self.disconnected_since: datetime | None = None
+        """When the watch lost its connection, or None while it has one."""
         self.complete_until: datetime | None = None
         """The time up to which the watch is complete, or None if that time isn't known yet.
 
@@ -90,11 +108,52 @@ class BaseWatch(ResumedStream[WatchEvent]):
     def _pick(self, load: Callable[[str], int]) -> int:
         return self._operations.endpoints.pick_least_loaded(load, self._tried)
 
-    def _items_of(self, message: watch_pb2.WatchResponse) -> Iterable[WatchEvent]:
+    def _resume_within(self) -> float:
+        return math.inf if self._has_started else super()._resume_within()
+
+    def _wait_for_region(self) -> Steps[None]:
+        while True:
+            try:
+                return (yield from super()._wait_for_region())
+            except KindredError as error:
+                if not self._has_started or error.code is grpc.StatusCode.CANCELLED:
+                    raise
+                self._disconnected(error)
+            if (yield Sleep(DELAY_MAX_S)):
+                raise KindredError("canceled by the caller", code=grpc.StatusCode.CANCELLED)
+
+    def _ended(self, failure: Failure | None) -> float:
+        delay = super()._ended(failure)
+        if self._has_started and self._attempts is not None:
+            self._disconnected(self._attempts.error())
+        return delay
+
+    def _disconnected(self, error: KindredError) -> None:
+        if self.disconnected_since is None:
+            self.disconnected_since = datetime.now(timezone.utc)
+            if self._on_connection_change is not None:
+                self._on_connection_change(error)
+
+    def _items(self, message: watch_pb2.WatchResponse) -> Iterable[R]:
+        self._has_started = True
+        if self.disconnected_since is not None:
+            self.disconnected_since = None
+            if self._on_connection_change is not None:
+                self._on_connection_change(None)
+        return super()._items(message)
+
+    def _item_of(self, event: WatchEvent) -> Any:
+        return event
+
+    def _items_of(self, message: watch_pb2.WatchResponse) -> Iterable[R]:
+        return map(self._item_of, self._events_of(message))
+
+    def _events_of(self, message: watch_pb2.WatchResponse) -> Iterable[WatchEvent]:
         if message.gap:
             yield Gap()
         for change in message.changes:
-            yield Changed(_wire.key_name(change.key), _wire.key_state(change.state), change.replayed)
+            key, state = change.key, _wire.key_state(change.state)
+            yield Changed(_wire.key_name(key), state, change.replayed, _wire.group_name(key))
         if message.synced:
             yield Synced()
 
@@ -104,17 +163,18 @@ class BaseWatch(ResumedStream[WatchEvent]):
             self.complete_until = message.complete_until.ToDatetime(timezone.utc)
 
 
-class Watch(BaseWatch, Iterable[WatchEvent]):
+class Watch(BaseWatch[WatchEvent], Iterable[WatchEvent]):
     __doc__ = BaseWatch.__doc__
 
     def __init__(
         self,
         operations: Operations,
-        request: watch_pb2.WatchRequest,
+        bucket: str,
+        options: WatchOptions,
         connections: _blocking.Connections,
         cancellation: _blocking.Cancellation | None,
     ) -> None:
-        super().__init__(operations, request)
+        super().__init__(operations, bucket, options)
         self._connections = connections
         self._cancellation = cancellation
 
@@ -122,13 +182,13 @@ class Watch(BaseWatch, Iterable[WatchEvent]):
         return self._connections.run_stream(self, self._cancellation)
 
 
-class AsyncWatch(BaseWatch):
+class AsyncWatch(BaseWatch[WatchEvent]):
     __doc__ = BaseWatch.__doc__
 
     def __init__(
-        self, operations: Operations, request: watch_pb2.WatchRequest, connections: _asyncio.Connections
+        self, operations: Operations, bucket: str, options: WatchOptions, connections: _asyncio.Connections
     ) -> None:
-        super().__init__(operations, request)
+        super().__init__(operations, bucket, options)
         self._connections = connections
 
     def __aiter__(self) -> AsyncIterator[WatchEvent]:

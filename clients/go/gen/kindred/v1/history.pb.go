@@ -36,10 +36,13 @@ const (
 	RevertOutcome_REVERT_OUTCOME_DELETED RevertOutcome = 2
 	// The key already has the earlier state.
 	RevertOutcome_REVERT_OUTCOME_UNCHANGED RevertOutcome = 3
-	// The revert skipped the key, because it was written at or after `RevertRangeRequest.written_before`.
+	// The revert skipped the key, because it has a later write that the request doesn't undo, such as one at or after
+	// `RevertRangeRequest.written_before`.
 	RevertOutcome_REVERT_OUTCOME_CHANGED_SINCE RevertOutcome = 4
 	// The revert skipped the key, because its history doesn't have its state at that time.
 	RevertOutcome_REVERT_OUTCOME_OUT_OF_REACH RevertOutcome = 5
+	// The write was rejected for a reason that concerns only this key, such as a missing permission.
+	RevertOutcome_REVERT_OUTCOME_FAILED RevertOutcome = 6
 )
 
 // Enum value maps for RevertOutcome.
@@ -51,6 +54,7 @@ var (
 		3: "REVERT_OUTCOME_UNCHANGED",
 		4: "REVERT_OUTCOME_CHANGED_SINCE",
 		5: "REVERT_OUTCOME_OUT_OF_REACH",
+		6: "REVERT_OUTCOME_FAILED",
 	}
 	RevertOutcome_value = map[string]int32{
 		"REVERT_OUTCOME_UNSPECIFIED":   0,
@@ -59,6 +63,7 @@ var (
 		"REVERT_OUTCOME_UNCHANGED":     3,
 		"REVERT_OUTCOME_CHANGED_SINCE": 4,
 		"REVERT_OUTCOME_OUT_OF_REACH":  5,
+		"REVERT_OUTCOME_FAILED":        6,
 	}
 )
 
@@ -621,7 +626,10 @@ type RevertResponse struct {
 	// A context that covers the state of the key after the revert.
 	Context []byte `protobuf:"bytes,3,opt,name=context,proto3" json:"context,omitempty"`
 	// The revision of the key after the revert. It is set only in linearizable buckets.
-	Revision      *uint64 `protobuf:"varint,4,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
+	Revision *uint64 `protobuf:"varint,4,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
+	// Whether an earlier call with the same request ID has applied the revert. If the history no longer has that write,
+	// the outcome is `REVERT_OUTCOME_UNCHANGED`.
+	Replayed      bool `protobuf:"varint,5,opt,name=replayed,proto3" json:"replayed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -684,6 +692,13 @@ func (x *RevertResponse) GetRevision() uint64 {
 	return 0
 }
 
+func (x *RevertResponse) GetReplayed() bool {
+	if x != nil {
+		return x.Replayed
+	}
+	return false
+}
+
 // A request to revert a range of keys.
 type RevertRangeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -699,7 +714,15 @@ type RevertRangeRequest struct {
 	DryRun bool `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// The `RevertRangeResponse.resume_token` to resume from, at most 2 KiB. The other fields must be the same as in the
 	// first call. Default: empty, which starts from the beginning.
-	ResumeToken   []byte `protobuf:"bytes,6,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
+	ResumeToken []byte `protobuf:"bytes,6,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
+	// Whether to undo only deletions. A key that was deleted since `to` gets the value that it had just before, and no key
+	// that has a value is changed. Default: false.
+	DeletionsOnly bool `protobuf:"varint,7,opt,name=deletions_only,json=deletionsOnly,proto3" json:"deletions_only,omitempty"`
+	// Undoes only the writes that this identity has made since `to`. A key that another identity has written after them
+	// is skipped. Default: unset, which undoes every write.
+	Author *string `protobuf:"bytes,8,opt,name=author,proto3,oneof" json:"author,omitempty"`
+	// Whether to use only the replicas in the node's region. See `StartDeleteRequest.local`. Default: false.
+	Local         bool `protobuf:"varint,9,opt,name=local,proto3" json:"local,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -774,6 +797,27 @@ func (x *RevertRangeRequest) GetResumeToken() []byte {
 		return x.ResumeToken
 	}
 	return nil
+}
+
+func (x *RevertRangeRequest) GetDeletionsOnly() bool {
+	if x != nil {
+		return x.DeletionsOnly
+	}
+	return false
+}
+
+func (x *RevertRangeRequest) GetAuthor() string {
+	if x != nil && x.Author != nil {
+		return *x.Author
+	}
+	return ""
+}
+
+func (x *RevertRangeRequest) GetLocal() bool {
+	if x != nil {
+		return x.Local
+	}
+	return false
 }
 
 // The progress of reverting a range. The first message has no keys, and is sent before anything is written.
@@ -864,7 +908,9 @@ type RevertedKey struct {
 	// The key.
 	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	// What the revert did.
-	Outcome       RevertOutcome `protobuf:"varint,2,opt,name=outcome,proto3,enum=kindred.v1.RevertOutcome" json:"outcome,omitempty"`
+	Outcome RevertOutcome `protobuf:"varint,2,opt,name=outcome,proto3,enum=kindred.v1.RevertOutcome" json:"outcome,omitempty"`
+	// Why the key is out of reach or has failed. It is empty for the other outcomes.
+	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -913,6 +959,13 @@ func (x *RevertedKey) GetOutcome() RevertOutcome {
 	return RevertOutcome_REVERT_OUTCOME_UNSPECIFIED
 }
 
+func (x *RevertedKey) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 var File_kindred_v1_history_proto protoreflect.FileDescriptor
 
 const file_kindred_v1_history_proto_rawDesc = "" +
@@ -956,36 +1009,43 @@ const file_kindred_v1_history_proto_rawDesc = "" +
 	"\x02to\x18\x02 \x01(\v2\x18.kindred.v1.HistoryPointR\x02to\x12\x18\n" +
 	"\acontext\x18\x03 \x01(\fR\acontext\x122\n" +
 	"\aoptions\x18\x04 \x01(\v2\x18.kindred.v1.WriteOptionsR\aoptions\x12\x17\n" +
-	"\adry_run\x18\x05 \x01(\bR\x06dryRun\"\xc3\x01\n" +
+	"\adry_run\x18\x05 \x01(\bR\x06dryRun\"\xdf\x01\n" +
 	"\x0eRevertResponse\x123\n" +
 	"\aoutcome\x18\x01 \x01(\x0e2\x19.kindred.v1.RevertOutcomeR\aoutcome\x124\n" +
 	"\brestored\x18\x02 \x03(\v2\x18.kindred.v1.HistoryEntryR\brestored\x12\x18\n" +
 	"\acontext\x18\x03 \x01(\fR\acontext\x12\x1f\n" +
-	"\brevision\x18\x04 \x01(\x04H\x00R\brevision\x88\x01\x01B\v\n" +
-	"\t_revision\"\x8e\x02\n" +
+	"\brevision\x18\x04 \x01(\x04H\x00R\brevision\x88\x01\x01\x12\x1a\n" +
+	"\breplayed\x18\x05 \x01(\bR\breplayedB\v\n" +
+	"\t_revision\"\xf3\x02\n" +
 	"\x12RevertRangeRequest\x12*\n" +
 	"\x05range\x18\x01 \x01(\v2\x14.kindred.v1.KeyRangeR\x05range\x12!\n" +
 	"\fwhole_bucket\x18\x02 \x01(\bR\vwholeBucket\x12*\n" +
 	"\x02to\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x02to\x12A\n" +
 	"\x0ewritten_before\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\rwrittenBefore\x12\x17\n" +
 	"\adry_run\x18\x05 \x01(\bR\x06dryRun\x12!\n" +
-	"\fresume_token\x18\x06 \x01(\fR\vresumeToken\"\xda\x01\n" +
+	"\fresume_token\x18\x06 \x01(\fR\vresumeToken\x12%\n" +
+	"\x0edeletions_only\x18\a \x01(\bR\rdeletionsOnly\x12\x1b\n" +
+	"\x06author\x18\b \x01(\tH\x00R\x06author\x88\x01\x01\x12\x14\n" +
+	"\x05local\x18\t \x01(\bR\x05localB\t\n" +
+	"\a_author\"\xda\x01\n" +
 	"\x13RevertRangeResponse\x12+\n" +
 	"\x04keys\x18\x01 \x03(\v2\x17.kindred.v1.RevertedKeyR\x04keys\x12\x1c\n" +
 	"\tunchanged\x18\x02 \x01(\x04R\tunchanged\x12A\n" +
 	"\x0ewritten_before\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\rwrittenBefore\x12!\n" +
 	"\fresume_token\x18\x04 \x01(\fR\vresumeToken\x12\x12\n" +
-	"\x04done\x18\x05 \x01(\bR\x04done\"e\n" +
+	"\x04done\x18\x05 \x01(\bR\x04done\"}\n" +
 	"\vRevertedKey\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x123\n" +
-	"\aoutcome\x18\x02 \x01(\x0e2\x19.kindred.v1.RevertOutcomeR\aoutcome*\xc9\x01\n" +
+	"\aoutcome\x18\x02 \x01(\x0e2\x19.kindred.v1.RevertOutcomeR\aoutcome\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason*\xe4\x01\n" +
 	"\rRevertOutcome\x12\x1e\n" +
 	"\x1aREVERT_OUTCOME_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17REVERT_OUTCOME_RESTORED\x10\x01\x12\x1a\n" +
 	"\x16REVERT_OUTCOME_DELETED\x10\x02\x12\x1c\n" +
 	"\x18REVERT_OUTCOME_UNCHANGED\x10\x03\x12 \n" +
 	"\x1cREVERT_OUTCOME_CHANGED_SINCE\x10\x04\x12\x1f\n" +
-	"\x1bREVERT_OUTCOME_OUT_OF_REACH\x10\x052\xf0\x01\n" +
+	"\x1bREVERT_OUTCOME_OUT_OF_REACH\x10\x05\x12\x19\n" +
+	"\x15REVERT_OUTCOME_FAILED\x10\x062\xf0\x01\n" +
 	"\x0eHistoryService\x12K\n" +
 	"\n" +
 	"GetHistory\x12\x1d.kindred.v1.GetHistoryRequest\x1a\x1e.kindred.v1.GetHistoryResponse\x12?\n" +
@@ -1081,6 +1141,7 @@ func file_kindred_v1_history_proto_init() {
 		(*HistoryEntry_Deleted)(nil),
 	}
 	file_kindred_v1_history_proto_msgTypes[5].OneofWrappers = []any{}
+	file_kindred_v1_history_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -36,11 +36,12 @@ type HistoryServiceClient interface {
 	// Returns the writes of a key, or its state at an earlier point. The call requires permission to read the key.
 	GetHistory(ctx context.Context, in *GetHistoryRequest, opts ...grpc.CallOption) (*GetHistoryResponse, error)
 	// Restores an earlier state of a key with a new write. The write never replaces a change that the revert hasn't read.
-	// The call requires permission to read and write the key.
+	// The call requires permission to read the key, and to write or delete it, depending on the outcome.
 	Revert(ctx context.Context, in *RevertRequest, opts ...grpc.CallOption) (*RevertResponse, error)
 	// Reverts every key in a range to its state at an earlier time. It restores the keys that have been deleted since
 	// then, and deletes the keys that have been created. The call is not atomic. You can interrupt it at any time and
-	// resume it on any node.
+	// resume it on any node. It requires permission to read the range, and each change requires permission to write or
+	// delete its key.
 	RevertRange(ctx context.Context, in *RevertRangeRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RevertRangeResponse], error)
 }
 
@@ -101,11 +102,12 @@ type HistoryServiceServer interface {
 	// Returns the writes of a key, or its state at an earlier point. The call requires permission to read the key.
 	GetHistory(context.Context, *GetHistoryRequest) (*GetHistoryResponse, error)
 	// Restores an earlier state of a key with a new write. The write never replaces a change that the revert hasn't read.
-	// The call requires permission to read and write the key.
+	// The call requires permission to read the key, and to write or delete it, depending on the outcome.
 	Revert(context.Context, *RevertRequest) (*RevertResponse, error)
 	// Reverts every key in a range to its state at an earlier time. It restores the keys that have been deleted since
 	// then, and deletes the keys that have been created. The call is not atomic. You can interrupt it at any time and
-	// resume it on any node.
+	// resume it on any node. It requires permission to read the range, and each change requires permission to write or
+	// delete its key.
 	RevertRange(*RevertRangeRequest, grpc.ServerStreamingServer[RevertRangeResponse]) error
 	mustEmbedUnimplementedHistoryServiceServer()
 }

@@ -49,8 +49,9 @@ type WatchRequest struct {
 	// when the node lacks the quorum.
 	// Default: `Bucket.default_read`.
 	Consistency *ConsistencyLevel `protobuf:"varint,6,opt,name=consistency,proto3,enum=kindred.v1.ConsistencyLevel,oneof" json:"consistency,omitempty"`
-	// Whether to send `STATE_ABSENT` as soon as a watched key or its lease expires. This option requires
-	// `include_current`, and a resumed watch always starts with a gap. A node tracks up to 200,000 expiring keys across
+	// Whether to send `STATE_ABSENT` as soon as a watched key or its lease expires. Set it whenever you keep a copy of
+	// the keys, because a watch doesn't report expiry otherwise. This option requires `include_current`. A resumed watch
+	// starts with a gap if any key that you hold has an expiration time. A node tracks up to 200,000 expiring keys across
 	// all of its watches. A watch that needs more fails with `RESOURCE_EXHAUSTED`. Default: false.
 	// If a lease ends before its TTL, the event for an attached key is sent when that key is next read, or when the TTL
 	// would have run out. The client libraries read up to 1,000 attached keys when they release a lock.
@@ -276,10 +277,12 @@ type KeyChange struct {
 	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	// The current state of the key as `Get` returns it, but without a report. `STATE_ABSENT` means that the key was
 	// deleted. A watch may skip intermediate states of a key that changes quickly, and may send the same state twice.
-	// Between gaps, the states of a key arrive in causal order, except for those marked `replayed`.
+	// Between gaps, a state is never older than an earlier state of the same key, so you can apply every change as it
+	// arrives. This also holds if you resume on another node with the token of the last message that you received.
 	State *GetResponse `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
-	// Whether this state was sent because the watch switched to another replica. You may have already received this state
-	// or a newer one.
+	// Whether the watch has switched to a replica that may still lack some writes of the previous one. You may have already
+	// received this state, or a concurrent one that it doesn't include yet. If the state could be older than one that you
+	// have received, the server reports a gap instead. Only nodes of release 0.8.0 send such a state with this flag.
 	Replayed      bool `protobuf:"varint,3,opt,name=replayed,proto3" json:"replayed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

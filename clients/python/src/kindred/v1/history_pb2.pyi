@@ -36,9 +36,13 @@ class _RevertOutcomeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RevertO
     REVERT_OUTCOME_UNCHANGED: _RevertOutcome.ValueType  # 3
     """The key already has the earlier state."""
     REVERT_OUTCOME_CHANGED_SINCE: _RevertOutcome.ValueType  # 4
-    """The revert skipped the key, because it was written at or after `RevertRangeRequest.written_before`."""
+    """The revert skipped the key, because it has a later write that the request doesn't undo, such as one at or after
+    `RevertRangeRequest.written_before`.
+    """
     REVERT_OUTCOME_OUT_OF_REACH: _RevertOutcome.ValueType  # 5
     """The revert skipped the key, because its history doesn't have its state at that time."""
+    REVERT_OUTCOME_FAILED: _RevertOutcome.ValueType  # 6
+    """The write was rejected for a reason that concerns only this key, such as a missing permission."""
 
 class RevertOutcome(_RevertOutcome, metaclass=_RevertOutcomeEnumTypeWrapper):
     """What a revert did to a key, or what it would do in a dry run."""
@@ -52,9 +56,13 @@ REVERT_OUTCOME_DELETED: RevertOutcome.ValueType  # 2
 REVERT_OUTCOME_UNCHANGED: RevertOutcome.ValueType  # 3
 """The key already has the earlier state."""
 REVERT_OUTCOME_CHANGED_SINCE: RevertOutcome.ValueType  # 4
-"""The revert skipped the key, because it was written at or after `RevertRangeRequest.written_before`."""
+"""The revert skipped the key, because it has a later write that the request doesn't undo, such as one at or after
+`RevertRangeRequest.written_before`.
+"""
 REVERT_OUTCOME_OUT_OF_REACH: RevertOutcome.ValueType  # 5
 """The revert skipped the key, because its history doesn't have its state at that time."""
+REVERT_OUTCOME_FAILED: RevertOutcome.ValueType  # 6
+"""The write was rejected for a reason that concerns only this key, such as a missing permission."""
 Global___RevertOutcome: _TypeAlias = RevertOutcome  # noqa: Y015
 
 @_typing.final
@@ -318,12 +326,17 @@ class RevertResponse(_message.Message):
     RESTORED_FIELD_NUMBER: _builtins.int
     CONTEXT_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
+    REPLAYED_FIELD_NUMBER: _builtins.int
     outcome: Global___RevertOutcome.ValueType
     """What the revert did. It is one of the first three outcomes, because a single key is never skipped."""
     context: _builtins.bytes
     """A context that covers the state of the key after the revert."""
     revision: _builtins.int
     """The revision of the key after the revert. It is set only in linearizable buckets."""
+    replayed: _builtins.bool
+    """Whether an earlier call with the same request ID has applied the revert. If the history no longer has that write,
+    the outcome is `REVERT_OUTCOME_UNCHANGED`.
+    """
     @_builtins.property
     def restored(self) -> _containers.RepeatedCompositeFieldContainer[Global___HistoryEntry]:
         """The entries that the revert restored. There are none if the key didn't exist at that point, and several if it had
@@ -337,10 +350,11 @@ class RevertResponse(_message.Message):
         restored: _abc.Iterable[Global___HistoryEntry] | None = ...,
         context: _builtins.bytes = ...,
         revision: _builtins.int | None = ...,
+        replayed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_revision", b"_revision", "revision", b"revision"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_revision", b"_revision", "context", b"context", "outcome", b"outcome", "restored", b"restored", "revision", b"revision"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_revision", b"_revision", "context", b"context", "outcome", b"outcome", "replayed", b"replayed", "restored", b"restored", "revision", b"revision"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__revision: _TypeAlias = _typing.Literal["revision"]  # noqa: Y015
     _WhichOneofArgType__revision: _TypeAlias = _typing.Literal["_revision", b"_revision"]  # noqa: Y015
@@ -360,6 +374,9 @@ class RevertRangeRequest(_message.Message):
     WRITTEN_BEFORE_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
     RESUME_TOKEN_FIELD_NUMBER: _builtins.int
+    DELETIONS_ONLY_FIELD_NUMBER: _builtins.int
+    AUTHOR_FIELD_NUMBER: _builtins.int
+    LOCAL_FIELD_NUMBER: _builtins.int
     whole_bucket: _builtins.bool
     """Confirms that you want to revert all keys in the bucket. See `StartDeleteRequest.whole_bucket`. Default: false."""
     dry_run: _builtins.bool
@@ -368,6 +385,16 @@ class RevertRangeRequest(_message.Message):
     """The `RevertRangeResponse.resume_token` to resume from, at most 2 KiB. The other fields must be the same as in the
     first call. Default: empty, which starts from the beginning.
     """
+    deletions_only: _builtins.bool
+    """Whether to undo only deletions. A key that was deleted since `to` gets the value that it had just before, and no key
+    that has a value is changed. Default: false.
+    """
+    author: _builtins.str
+    """Undoes only the writes that this identity has made since `to`. A key that another identity has written after them
+    is skipped. Default: unset, which undoes every write.
+    """
+    local: _builtins.bool
+    """Whether to use only the replicas in the node's region. See `StartDeleteRequest.local`. Default: false."""
     @_builtins.property
     def range(self) -> _types_pb2.KeyRange:
         """The keys to revert. Required."""
@@ -389,12 +416,17 @@ class RevertRangeRequest(_message.Message):
         written_before: _timestamp_pb2.Timestamp | None = ...,
         dry_run: _builtins.bool = ...,
         resume_token: _builtins.bytes = ...,
+        deletions_only: _builtins.bool = ...,
+        author: _builtins.str | None = ...,
+        local: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["range", b"range", "to", b"to", "written_before", b"written_before"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_author", b"_author", "author", b"author", "range", b"range", "to", b"to", "written_before", b"written_before"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "range", b"range", "resume_token", b"resume_token", "to", b"to", "whole_bucket", b"whole_bucket", "written_before", b"written_before"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_author", b"_author", "author", b"author", "deletions_only", b"deletions_only", "dry_run", b"dry_run", "local", b"local", "range", b"range", "resume_token", b"resume_token", "to", b"to", "whole_bucket", b"whole_bucket", "written_before", b"written_before"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__author: _TypeAlias = _typing.Literal["author"]  # noqa: Y015
+    _WhichOneofArgType__author: _TypeAlias = _typing.Literal["_author", b"_author"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__author) -> _WhichOneofReturnType__author | None: ...
 
 Global___RevertRangeRequest: _TypeAlias = RevertRangeRequest  # noqa: Y015
 
@@ -448,8 +480,11 @@ class RevertedKey(_message.Message):
 
     KEY_FIELD_NUMBER: _builtins.int
     OUTCOME_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
     outcome: Global___RevertOutcome.ValueType
     """What the revert did."""
+    reason: _builtins.str
+    """Why the key is out of reach or has failed. It is empty for the other outcomes."""
     @_builtins.property
     def key(self) -> _types_pb2.Key:
         """The key."""
@@ -459,10 +494,11 @@ class RevertedKey(_message.Message):
         *,
         key: _types_pb2.Key | None = ...,
         outcome: Global___RevertOutcome.ValueType = ...,
+        reason: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["key", b"key"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "outcome", b"outcome"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "outcome", b"outcome", "reason", b"reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

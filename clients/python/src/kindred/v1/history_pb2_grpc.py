@@ -67,7 +67,7 @@ class HistoryServiceServicer(object):
 
     def Revert(self, request, context):
         """Restores an earlier state of a key with a new write. The write never replaces a change that the revert hasn't read.
-        The call requires permission to read and write the key.
+        The call requires permission to read the key, and to write or delete it, depending on the outcome.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -76,7 +76,8 @@ class HistoryServiceServicer(object):
     def RevertRange(self, request, context):
         """Reverts every key in a range to its state at an earlier time. It restores the keys that have been deleted since
         then, and deletes the keys that have been created. The call is not atomic. You can interrupt it at any time and
-        resume it on any node.
+        resume it on any node. It requires permission to read the range, and each change requires permission to write or
+        delete its key.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

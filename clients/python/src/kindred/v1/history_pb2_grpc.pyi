@@ -39,12 +39,13 @@ class HistoryServiceStub:
     """Returns the writes of a key, or its state at an earlier point. The call requires permission to read the key."""
     Revert: _grpc.UnaryUnaryMultiCallable[_history_pb2.RevertRequest, _history_pb2.RevertResponse]
     """Restores an earlier state of a key with a new write. The write never replaces a change that the revert hasn't read.
-    The call requires permission to read and write the key.
+    The call requires permission to read the key, and to write or delete it, depending on the outcome.
     """
     RevertRange: _grpc.UnaryStreamMultiCallable[_history_pb2.RevertRangeRequest, _history_pb2.RevertRangeResponse]
     """Reverts every key in a range to its state at an earlier time. It restores the keys that have been deleted since
     then, and deletes the keys that have been created. The call is not atomic. You can interrupt it at any time and
-    resume it on any node.
+    resume it on any node. It requires permission to read the range, and each change requires permission to write or
+    delete its key.
     """
 
 @_typing.type_check_only
@@ -58,12 +59,13 @@ class HistoryServiceAsyncStub(HistoryServiceStub):
     """Returns the writes of a key, or its state at an earlier point. The call requires permission to read the key."""
     Revert: _aio.UnaryUnaryMultiCallable[_history_pb2.RevertRequest, _history_pb2.RevertResponse]  # type: ignore[assignment]
     """Restores an earlier state of a key with a new write. The write never replaces a change that the revert hasn't read.
-    The call requires permission to read and write the key.
+    The call requires permission to read the key, and to write or delete it, depending on the outcome.
     """
     RevertRange: _aio.UnaryStreamMultiCallable[_history_pb2.RevertRangeRequest, _history_pb2.RevertRangeResponse]  # type: ignore[assignment]
     """Reverts every key in a range to its state at an earlier time. It restores the keys that have been deleted since
     then, and deletes the keys that have been created. The call is not atomic. You can interrupt it at any time and
-    resume it on any node.
+    resume it on any node. It requires permission to read the range, and each change requires permission to write or
+    delete its key.
     """
 
 class HistoryServiceServicer:
@@ -84,7 +86,7 @@ class HistoryServiceServicer:
         context: _ServicerContext,
     ) -> _typing.Union[_history_pb2.RevertResponse, _abc.Awaitable[_history_pb2.RevertResponse]]:
         """Restores an earlier state of a key with a new write. The write never replaces a change that the revert hasn't read.
-        The call requires permission to read and write the key.
+        The call requires permission to read the key, and to write or delete it, depending on the outcome.
         """
 
     def RevertRange(
@@ -94,7 +96,8 @@ class HistoryServiceServicer:
     ) -> _typing.Union[_abc.Iterator[_history_pb2.RevertRangeResponse], _abc.AsyncIterator[_history_pb2.RevertRangeResponse]]:
         """Reverts every key in a range to its state at an earlier time. It restores the keys that have been deleted since
         then, and deletes the keys that have been created. The call is not atomic. You can interrupt it at any time and
-        resume it on any node.
+        resume it on any node. It requires permission to read the range, and each change requires permission to write or
+        delete its key.
         """
 
 def add_HistoryServiceServicer_to_server(servicer: HistoryServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
