@@ -45,7 +45,9 @@ type operation struct {
 	pipelined bool
 	// batchable is true if the first attempt may share a stream with other calls, and must therefore enter a callWindow.
 	batchable bool
-	start     startDeadline
+	// lease is true for the renewal or release of a lock, which nothing in the client may delay.
+	lease bool
+	start startDeadline
 }
 
 // attempts holds the retry state of one operation.
@@ -191,7 +193,7 @@ func (c *Client) run(ctx context.Context, a *attempts, once func(ctx context.Con
 		flight := a.newFlight(ctx, c.monitor, cancel)
 		c.monitor.begin(flight)
 		sent, err := once(ctx, a)
-		a.slot.release()
+		a.slot.finish(err == nil)
 		if err = c.monitor.end(flight, err); err == nil {
 			return nil
 		}
@@ -223,7 +225,7 @@ func (c *Client) choose(ctx context.Context, a *attempts) {
 			return
 		}
 		a.endpoint = c.routeOperation(&a.op, a.endpoint)
-		if !a.op.write || a.op.pipelined || !c.monitor.rejects(ctx, a.endpoint, a.op.start.bytes) {
+		if !a.op.write || a.op.pipelined || a.op.lease || !c.monitor.rejects(ctx, a.endpoint, a.op.start.bytes) {
 			break
 		}
 	}

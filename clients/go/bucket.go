@@ -35,11 +35,12 @@ type Codec[T any] interface {
 // Every read merges a key's siblings with the resolver (see [Bucket.WithResolver]). If there is no resolver, the read
 // fails with a [*ConflictError], so a conflict is never mistaken for an absent key. Reads never write.
 type Bucket[T any] struct {
-	client *Client
-	name   string
-	codec  Codec[T]
-	merge  func(values []T) (T, error)
-	local  *bool // Whether range deletions are local.
+	client    *Client
+	name      string
+	codec     Codec[T]
+	merge     func(values []T) (T, error)
+	local     *bool // Whether range deletions are local.
+	ungrouped bool
 }
 
 // NewBucket returns a handle that stores values as JSON. It does not contact the cluster or create the bucket; see
@@ -54,12 +55,26 @@ func NewBucket[T any](client *Client, name string) *Bucket[T] {
 // receives at least one value, oldest first and without deletions. It must follow the rules for a [Resolver]. By
 // default, a Bucket uses the resolver that [WithResolver] set for the client.
 func (b *Bucket[T]) WithResolver(merge func(values []T) (T, error)) *Bucket[T] {
-	return &Bucket[T]{b.client, b.name, b.codec, merge, b.local}
+	return &Bucket[T]{b.client, b.name, b.codec, merge, b.local, b.ungrouped}
 }
 
 // WithCodec returns a copy of b that uses codec, such as [BytesCodec] or [TextCodec], instead of JSON.
 func (b *Bucket[T]) WithCodec(codec Codec[T]) *Bucket[T] {
-	return &Bucket[T]{b.client, b.name, codec, b.merge, b.local}
+	return &Bucket[T]{b.client, b.name, codec, b.merge, b.local, b.ungrouped}
+}
+
+// WithoutGroups returns a copy of b whose calls on the whole bucket leave out the keys in its groups.
+func (b *Bucket[T]) WithoutGroups() *Bucket[T] {
+	other := *b
+	other.ungrouped = true
+	return &other
+}
+
+// scope narrows a range of the bucket as [Bucket.WithoutGroups] requires.
+func (b *Bucket[T]) scope(keys *kindredv1.KeyRange) {
+	if b.ungrouped {
+		leaveOutGroups(keys)
+	}
 }
 
 // Get reads a key. If the key is absent, found is false and value is the zero value.
@@ -163,13 +178,25 @@ func (b *Bucket[T]) PutIfAbsent(ctx context.Context, key string, value T, opts .
 
 // Touch changes when a key expires, after merging any siblings. Pass [WithTTL], [WithExpireTime] or [WithoutExpiry].
 func (b *Bucket[T]) Touch(ctx context.Context, key string, expiry TouchOption) (found bool, err error) {
+	touched, err := b.touch(ctx, key, expiry)
+	return touched != nil && touched.Applied, err
+}
+
+// GetAndTouch is like [Bucket.Touch], but also returns the key's value.
+func (b *Bucket[T]) GetAndTouch(ctx context.Context, key string, expiry TouchOption) (value T, found bool, err error) {
+	touched, err := b.touch(ctx, key, expiry, WithValue())
+	if touched == nil {
+		return value, false, err
+	}
+	return b.returned("touch", key, touched.Current)
+}
+
+// touch returns nil if it fails, or if the merge finds the key absent.
+func (b *Bucket[T]) touch(ctx context.Context, key string, opts ...TouchOption) (*TouchResult, error) {
 	for touches := 1; ; touches++ {
-		touched, err := b.client.Touch(ctx, b.name, key, expiry)
-		if err == nil {
-			return touched.Applied, nil
-		}
+		touched, err := b.client.Touch(ctx, b.name, key, opts...)
 		if !errors.Is(err, ErrConflict) || errors.Is(err, ErrOutcomeUnknown) || touches == touchesMax {
-			return false, err
+			return touched, err
 		}
 		u := b.client.newUpdate(Key{b.name, key}, nil, nil)
 		u.change = func(merged *Value) (Change, error) {
@@ -185,7 +212,7 @@ func (b *Bucket[T]) Touch(ctx context.Context, key string, expiry TouchOption) (
 			continue // Only the merge was applied, so this error must not be reported as that of the touch.
 		}
 		if err != nil || result.Value == nil {
-			return false, err
+			return nil, err
 		}
 	}
 }
@@ -196,11 +223,29 @@ func (b *Bucket[T]) Delete(ctx context.Context, key string, opts ...DeleteOption
 	return err
 }
 
+// Take deletes a key and returns the value that it had. In a linearizable bucket, exactly one of several concurrent
+// callers gets the value.
+func (b *Bucket[T]) Take(ctx context.Context, key string) (value T, found bool, err error) {
+	deleted, err := b.client.Delete(ctx, b.name, key, WithBlindWrite(Overwrite), WithPrevious())
+	if err != nil {
+		return value, false, err
+	}
+	return b.returned("take", key, deleted.Previous)
+}
+
+// returned is like resolve, but for the state that a successful write has found.
+func (b *Bucket[T]) returned(op, key string, state GetResult) (value T, found bool, err error) {
+	if value, found, err = b.resolve(key, state); err != nil {
+		err = afterWrite(op, codes.FailedPrecondition, err)
+	}
+	return value, found, err
+}
+
 // Update reads a key, stores the result of the change function, and returns the key's new value. The function may be
 // called more than once, and an error from it cancels the update. In a linearizable bucket, Update is a compare-and-set
 // loop. See [Client.Update] for other buckets. Without a resolver, concurrent updates succeed but leave siblings, which
-// only a reader with a resolver can read. With the JSON codec, the value keeps the fields that T doesn't know, except
-// in the array items that the function changes.
+// only a reader with a resolver can read. With the JSON codec, the value keeps the fields and enum values that T doesn't
+// know. If it's unclear whether an array item that has some was edited or removed, Update fails and writes nothing.
 //
 // The key keeps its expiry, and a new key gets the bucket's TTL. To set the expiry instead, pass [WithTTL] or
 // [WithExpireTime].
@@ -251,7 +296,7 @@ type KeyValue[T any] struct {
 // guarantees. An error is final.
 func (b *Bucket[T]) Keys(ctx context.Context, prefix string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		b.client.Scan(b.name, WithPrefix(prefix)).All(ctx)(yield)
+		b.ScanKeys(WithPrefix(prefix)).All(ctx)(yield)
 	}
 }
 
@@ -259,16 +304,37 @@ func (b *Bucket[T]) Keys(ctx context.Context, prefix string) iter.Seq2[string, e
 // can't be resolved or decoded, List yields its key with an error, and the loop may continue. Any other error is final.
 func (b *Bucket[T]) List(ctx context.Context, prefix string) iter.Seq2[KeyValue[T], error] {
 	return func(yield func(KeyValue[T], error) bool) {
-		for entry, err := range b.client.ScanValues(b.name, WithPrefix(prefix)).All(ctx) {
-			item, found := KeyValue[T]{Key: entry.Key}, false
-			if err == nil {
-				item.Value, found, err = b.resolve(entry.Key, entry.State)
-			}
-			if (found || err != nil) && !yield(item, err) {
-				return
-			}
-		}
+		b.Scan(WithPrefix(prefix)).All(ctx)(yield)
 	}
+}
+
+// Scan is like [Bucket.List], but takes bounds, a direction, a limit and a resume token:
+//
+//	for reading, err := range readings.Scan(kindred.WithReverse(), kindred.WithLimit(10)).All(ctx) {
+func (b *Bucket[T]) Scan(opts ...ScanOption) *Scan[KeyValue[T]] {
+	entry := func(row *kindredv1.ScanRow) (item KeyValue[T], found bool, err error) {
+		item.Key = nameOf(row.GetKey())
+		item.Value, found, err = b.resolve(item.Key, optionalState(row.GetResult()))
+		return item, found, err
+	}
+	opts = append(slices.Clip(opts), rangeOption(b.scope), readAllVersions)
+	return newScan(b.client, b.name, kindredv1.ScanRequest_CONTENT_VERSIONS, opts, entry).withoutRoomForGroups()
+}
+
+// ScanKeys is like [Bucket.Scan], but fetches no values.
+func (b *Bucket[T]) ScanKeys(opts ...ScanOption) *Scan[string] {
+	return b.client.Scan(b.name, append(slices.Clip(opts), rangeOption(b.scope))...)
+}
+
+// Children lists one level of a tree: the keys and folders directly under a prefix, such as "prod/". Folders end with a
+// slash, unless you pass [WithDelimiter].
+func (b *Bucket[T]) Children(prefix string, opts ...ScanOption) *Scan[Row] {
+	return b.client.ScanRows(b.name, append([]ScanOption{WithPrefix(prefix), WithDelimiter("/"), rangeOption(b.scope)}, opts...)...)
+}
+
+// Groups returns a scan over the names of the bucket's key groups.
+func (b *Bucket[T]) Groups(opts ...ScanOption) *Scan[string] {
+	return b.client.Groups(b.name, opts...)
 }
 
 // DeletePrefix deletes the keys that start with prefix, waits until they are deleted, and returns their number. The
@@ -282,7 +348,14 @@ func (b *Bucket[T]) DeletePrefix(ctx context.Context, prefix string) (deleted ui
 	return result.Deleted, err
 }
 
-// WithLocalDeletes returns a copy of the bucket whose [Bucket.DeletePrefix] and [Bucket.DeleteAll] work at [LocalQuorum]
+// DeleteRange is like [Bucket.DeletePrefix], but deletes the keys from start up to, but not including, end. One of the two
+// may be empty, which leaves that side open.
+func (b *Bucket[T]) DeleteRange(ctx context.Context, start, end string) (deleted uint64, err error) {
+	result, err := b.client.deleteBetween(ctx, b.name, start, end, b.local)
+	return result.Deleted, err
+}
+
+// WithLocalDeletes returns a copy of the bucket whose range deletions and range reverts work at [LocalQuorum]
 // instead of [EachQuorum]. Writes that haven't arrived from other regions survive such a deletion.
 func (b *Bucket[T]) WithLocalDeletes() *Bucket[T] {
 	other, local := *b, true
@@ -290,10 +363,12 @@ func (b *Bucket[T]) WithLocalDeletes() *Bucket[T] {
 	return &other
 }
 
-// DeleteAll is like [Bucket.DeletePrefix], but deletes every key in the group, or every ungrouped key in the bucket.
+// DeleteAll is like [Bucket.DeletePrefix], but deletes every key in the group, or in the bucket and all of its groups.
 func (b *Bucket[T]) DeleteAll(ctx context.Context) (deleted uint64, err error) {
 	op := operation{name: "delete all", write: true, key: Key{Bucket: b.name}}
-	result, err := b.client.deleteRange(ctx, op, &kindredv1.StartDeleteRequest{Range: allKeys(b.name), WholeBucket: true, Local: b.local})
+	keys := allKeys(b.name)
+	b.scope(keys)
+	result, err := b.client.deleteRange(ctx, op, &kindredv1.StartDeleteRequest{Range: keys, WholeBucket: true, Local: b.local})
 	return result.Deleted, err
 }
 
@@ -319,17 +394,20 @@ type Event[T any] struct {
 	Value T
 	// Replayed has the same meaning as [KeyChange.Replayed].
 	Replayed bool
+	// Group is the key's group, or "" if it has none.
+	Group string
 }
 
 // Watch yields the changes to the keys that start with prefix, until the loop exits or ctx is done. See [Watch.All]. If
 // a value can't be resolved or decoded, Watch yields its key with an error, and the loop may continue. Any other error
 // is final.
 //
-// To watch one key, pass an empty prefix and [WithKey].
+// To watch one key, pass an empty prefix and [WithKey]. To keep a copy of the keys, use [Bucket.Mirror].
 func (b *Bucket[T]) Watch(ctx context.Context, prefix string, opts ...WatchOption) iter.Seq2[Event[T], error] {
 	if prefix != "" {
 		opts = append([]WatchOption{WithPrefix(prefix)}, opts...)
 	}
+	opts = append(slices.Clip(opts), watchOption(func(s *watchSettings) { b.scope(s.keys) }))
 	return func(yield func(Event[T], error) bool) {
 		for raw, err := range b.client.Watch(b.name, opts...).All(ctx) {
 			var event Event[T]
@@ -340,7 +418,7 @@ func (b *Bucket[T]) Watch(ctx context.Context, prefix string, opts ...WatchOptio
 				event.Kind = EventSynced
 			case *KeyChange:
 				var found bool
-				event.Key, event.Replayed = raw.Key, raw.Replayed
+				event.Key, event.Replayed, event.Group = raw.Key, raw.Replayed, raw.Group
 				if event.Value, found, err = b.resolve(raw.Key, raw.State); found {
 					event.Kind = EventPut
 				} else if err == nil {

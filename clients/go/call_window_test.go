@@ -14,9 +14,9 @@ import (
 
 // fill takes every slot of a window, and keeps it from giving up on them.
 func (w *callWindow) fill(t *testing.T) (slots []windowSlot) {
-	w.stuck = time.Hour
+	w.limit, w.stuck = batchedCallsMax, time.Hour
 	for range batchedCallsMax {
-		slot, _ := w.enter(t.Context())
+		slot, _ := w.enter(t.Context(), 1)
 		slots = append(slots, slot)
 	}
 	return slots
@@ -31,7 +31,7 @@ func TestWindowAdmitsTheOldestCallThatHasTimeLeft(t *testing.T) {
 			calls.Go(func() {
 				ctx, cancel := context.WithTimeout(t.Context(), timeout)
 				defer cancel()
-				if slot, _ := window.enter(ctx); slot.window != nil {
+				if slot, _ := window.enter(ctx, 1); slot.window != nil {
 					admitted <- timeout
 				}
 			})

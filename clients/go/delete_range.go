@@ -17,7 +17,7 @@ import (
 // reasonOperationRunning means that the node is busy with another range deletion.
 const reasonOperationRunning = Reason(kindredv1.ErrorReason_ERROR_REASON_OPERATION_RUNNING)
 
-// The client polls a range deletion at intervals that double from pollMin to pollMax.
+// If it can't watch a range deletion, the client polls it at intervals that double from pollMin to pollMax.
 const (
 	pollMin = 5 * time.Millisecond
 	pollMax = 300 * time.Millisecond
@@ -42,7 +42,36 @@ func (c *Client) deletePrefix(ctx context.Context, bucket, prefix string, local 
 	}
 	keys := allKeys(bucket)
 	keys.Prefix = []byte(prefix)
-	return c.deleteRange(ctx, op, &kindredv1.StartDeleteRequest{Range: keys, Local: local})
+	return c.deleteRange(ctx, op, &kindredv1.StartDeleteRequest{Range: scoped(keys), Local: local})
+}
+
+// DeleteRange is like [Bucket.DeleteRange], but also reports how many keys it skipped.
+func (c *Client) DeleteRange(ctx context.Context, bucket, start, end string) (DeletePrefixResult, error) {
+	return c.deleteBetween(ctx, bucket, start, end, nil)
+}
+
+func (c *Client) deleteBetween(ctx context.Context, bucket, start, end string, local *bool) (DeletePrefixResult, error) {
+	op := operation{name: "delete range", write: true, key: Key{Bucket: bucket}}
+	if start == "" && end == "" {
+		return DeletePrefixResult{}, invalidArgument(op, "range", "specify a start or an end; to delete every key, call DeleteAll on a Bucket")
+	}
+	keys := allKeys(bucket)
+	keys.Start, keys.End = []byte(start), []byte(end)
+	return c.deleteRange(ctx, op, &kindredv1.StartDeleteRequest{Range: scoped(keys), Local: local})
+}
+
+// watchOperation returns the latest state of an operation when it ends, or when its stream does.
+func (c *Client) watchOperation(ctx context.Context, at *endpoint, running *kindredv1.LongRunning) *kindredv1.LongRunning {
+	request := &kindredv1.WatchOperationRequest{Id: running.GetId()}
+	open := func(ctx context.Context, conn grpc.ClientConnInterface) (grpc.ServerStreamingClient[kindredv1.WatchOperationResponse], error) {
+		return kindredv1.NewOperationServiceClient(conn).WatchOperation(ctx, request)
+	}
+	// If the stream fails, the caller's next unary call either finds the operation or reports why it can't.
+	_ = readStream(ctx, c.monitor, at, streamKind{silenceMax: c.options.timeout}, open, func(m *kindredv1.WatchOperationResponse) bool {
+		running = m.GetOperation()
+		return running.GetState() == kindredv1.LongRunning_STATE_RUNNING
+	})
+	return running
 }
 
 // deleteRange runs a range deletion on one node and waits for it. It returns the counts so far, even if it fails.
@@ -68,6 +97,9 @@ func (c *Client) deleteRange(ctx context.Context, op operation, request *kindred
 		return kindredv1.NewOperationServiceClient(conn).GetOperation(ctx, &kindredv1.GetOperationRequest{Id: id}, to)
 	}
 	for delay := pollMin; running.GetState() == kindredv1.LongRunning_STATE_RUNNING; delay = min(2*delay, pollMax) {
+		if running = c.watchOperation(ctx, at, running); running.GetState() != kindredv1.LongRunning_STATE_RUNNING {
+			break
+		}
 		_ = sleep(ctx, delay) // If ctx is done, the next call reports that.
 		response, err := invoke(ctx, c, operation{name: "get operation", at: at}, get)
 		if e, failed := errors.AsType[*Error](err); failed {

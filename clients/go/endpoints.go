@@ -25,8 +25,10 @@ type endpoint struct {
 	conn    *grpc.ClientConn
 	kv      kindredv1.KeyValueServiceClient
 	batcher *batcher // Nil if batching is off.
-	streams streamPool
-	watches streamPool
+	// largeWindow limits the bytes of the large puts in flight.
+	largeWindow callWindow
+	streams     streamPool
+	watches     streamPool
 	// leases carries the renewals and releases of locks, so that they never wait behind other calls.
 	leases streamPool
 	// expected is the identity that a discovered node must report, or zero if the endpoint needs no verification. reported
@@ -78,9 +80,10 @@ func newEndpoint(address string, o *options, discovered bool) (*endpoint, error)
 	e.streams.endpoint, e.streams.options, e.streams.idleTimeout = e, opts, streamIdleTimeout
 	e.watches.endpoint, e.watches.options, e.watches.idleTimeout = e, slices.Concat(watchWindows, opts), streamIdleTimeout
 	e.leases.endpoint, e.leases.options, e.leases.idleTimeout = e, slices.Concat(fixedWindows, opts), streamIdleTimeout
+	e.largeWindow.limit = largeWindowBytes
 	if o.batches() {
 		e.batcher = &batcher{streamGroup: streamGroup{messageBytesMax: batchMessageBytesMax, now: time.Now}, kv: e.kv, options: o}
-		e.batcher.window.stuck = windowStuck
+		e.batcher.window.limit, e.batcher.window.stuck = batchedCallsMax, windowStuck
 	}
 	return e, nil
 }

@@ -52,6 +52,9 @@ type BucketSettings struct {
 	SiblingsWarn, SiblingsMax int
 	// ValueBytesMax limits the size of [Value.Data].
 	ValueBytesMax int
+	// History is the number of writes that each key's history keeps, and HistoryAge is how long it keeps a replaced one.
+	History    int
+	HistoryAge time.Duration
 }
 
 // named returns the nonzero settings, with the names and values that a configuration file uses.
@@ -59,7 +62,7 @@ func (s BucketSettings) named() map[string]string {
 	settings := make(map[string]string)
 	for name, value := range map[string]any{
 		"conflict_policy": s.ConflictPolicy,
-		"ttl_ms":          strconv.FormatFloat(float64(s.DefaultTTL)/float64(time.Millisecond), 'f', -1, 64),
+		"ttl_ms":          millisecondsText(s.DefaultTTL),
 		"replication":     s.Replication,
 		"read_level":      s.ReadLevel,
 		"write_level":     s.WriteLevel,
@@ -69,12 +72,18 @@ func (s BucketSettings) named() map[string]string {
 		"siblings_warn":   s.SiblingsWarn,
 		"siblings_max":    s.SiblingsMax,
 		"value_bytes_max": s.ValueBytesMax,
+		"history":         s.History,
+		"history_ms":      millisecondsText(s.HistoryAge),
 	} {
 		if text := fmt.Sprint(value); text != "0" && text != "UNSPECIFIED" {
 			settings[name] = strings.ToLower(strings.ReplaceAll(text, "_", "-"))
 		}
 	}
 	return settings
+}
+
+func millisecondsText(d time.Duration) string {
+	return strconv.FormatFloat(float64(d)/float64(time.Millisecond), 'f', -1, 64)
 }
 
 // RegionalBucketSettings holds the settings for [Client.EnsureRegionalBucket].
@@ -235,6 +244,8 @@ func settingsFromProto(b *kindredv1.Bucket) RegionalBucketSettings {
 		SiblingsWarn:   int(b.GetWarnSiblings()),
 		SiblingsMax:    int(b.GetMaxSiblings()),
 		ValueBytesMax:  int(b.GetMaxValueBytes()),
+		History:        int(b.GetHistory()),
+		HistoryAge:     b.GetHistoryAge().AsDuration(),
 	}
 	return settings
 }

@@ -138,12 +138,17 @@ const (
 	// OutcomeUnknown means that a replica may hold the write, so it may become visible later. Retry it with the same
 	// request ID, or call [Client.WriteOutcome].
 	OutcomeUnknown = Outcome(kindredv1.WriteOutcome_WRITE_OUTCOME_UNKNOWN)
+	// OutcomeApplied means that the write succeeded, but the client can't return the value that you asked for.
+	OutcomeApplied Outcome = -1
 )
 
-// String returns "NONE", "NOT_APPLIED" or "UNKNOWN".
+// String returns "NONE", "NOT_APPLIED", "UNKNOWN" or "APPLIED".
 func (o Outcome) String() string {
-	if o == OutcomeNone {
+	switch o {
+	case OutcomeNone:
 		return "NONE"
+	case OutcomeApplied:
+		return "APPLIED"
 	}
 	return enumName("WRITE_OUTCOME_", kindredv1.WriteOutcome(o))
 }
@@ -224,6 +229,8 @@ func (e *Error) Error() string {
 		b.WriteString("; not applied")
 	case OutcomeUnknown:
 		b.WriteString("; may have been applied")
+	case OutcomeApplied:
+		b.WriteString("; the write was applied")
 	}
 	if e.Attempts > 1 {
 		fmt.Fprintf(&b, "; %d attempts", e.Attempts)

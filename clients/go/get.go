@@ -216,9 +216,10 @@ func unaryWrite[Request, Response any](
 	}
 	a, isTransaction := c.newAttempts(op), false
 	a.op.allowResending(request)
+	a.op.lease = isLeaseCall(request)
 	switch any(request).(type) {
 	case *kindredv1.GetRequest, *kindredv1.PutRequest, *kindredv1.DeleteRequest, *kindredv1.UpdateRequest:
-		a.op.batchable = !isLeaseCall(request)
+		a.op.batchable = !a.op.lease
 	case *kindredv1.TransactRequest:
 		isTransaction, a.op.batchable = true, true
 	}
@@ -229,7 +230,7 @@ func unaryWrite[Request, Response any](
 		// gRPC sets the peer address as soon as it opens a stream for the call. If there is no address, nothing was
 		// sent.
 		var to peer.Peer
-		if isLeaseCall(request) {
+		if a.op.lease {
 			conn, release, err := a.endpoint.leases.acquire()
 			if err != nil {
 				return false, err
@@ -243,7 +244,7 @@ func unaryWrite[Request, Response any](
 			c.endpoints.inFlight.Add(1)
 			defer c.endpoints.inFlight.Add(-1)
 			// A busy client also batches the first calls of a run, when the endpoint has none in flight yet.
-			if b := a.endpoint.batcher; b != nil && a.op.batchable && c.endpoints.busy() {
+			if b := a.endpoint.batcher; b != nil && a.op.batchable && !a.op.isLarge() && c.endpoints.busy() {
 				kv := &batchingClient{KeyValueServiceClient: a.endpoint.kv, batcher: b}
 				response, err = method(kv, ctx, request, grpc.Peer(&to))
 				return kv.sent || to.Addr != nil, err
@@ -258,7 +259,7 @@ func unaryWrite[Request, Response any](
 	if op.write && c.routing != nil {
 		c.routing.wrote(op.key, response)
 	}
-	return response, unknown, nil
+	return response, unknown, op.missingState(request, response)
 }
 
 // isLeaseCall reports whether a request has the form in which a lock's holder renews or releases it.

@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"regexp"
 	"strings"
+	"time"
 	"unicode/utf8"
 )
 
@@ -26,7 +28,7 @@ func (jsonCodec[T]) ContentType() string { return "application/json" }
 func (jsonCodec[T]) Encode(value T) ([]byte, error) {
 	data, err := json.Marshal(value)
 	// Marshal doesn't name the field of a NaN, and it replaces invalid UTF-8 with this escape sequence.
-	if err != nil || bytes.Contains(data, []byte(`\ufffd`)) {
+	if err != nil || bytes.Contains(data, []byte(`\ufffd`)) || hasHistoricTime(data) {
 		if invalid := checkEncodable(reflect.ValueOf(value), "$", 0); invalid != nil && err != nil {
 			return nil, fmt.Errorf("%w: %w", invalid, err)
 		} else if invalid != nil {
@@ -43,6 +45,13 @@ func (jsonCodec[T]) Encode(value T) ([]byte, error) {
 		}
 	}
 	return data, err
+}
+
+var historicTime = regexp.MustCompile(`"[01]\d{3}-\d\d-\d\dT`)
+
+// hasHistoricTime reports whether JSON has a time from before 2000. Its offset may have seconds, which Marshal drops.
+func hasHistoricTime(data []byte) bool {
+	return (bytes.Contains(data, []byte(`"1`)) || bytes.Contains(data, []byte(`"0`))) && historicTime.Match(data)
 }
 
 func (jsonCodec[T]) Decode(data []byte) (T, error) {
@@ -149,6 +158,11 @@ func keepsDigits(float float64, number string) bool {
 func checkEncodable(v reflect.Value, path string, depth int) error {
 	if depth > 2*jsonDepthMax {
 		return fmt.Errorf("%.40s... is nested too deeply", path)
+	}
+	if at := reflect.Indirect(v); at.IsValid() && at.Type() == reflect.TypeFor[time.Time]() && at.CanInterface() {
+		if _, offset := at.Interface().(time.Time).Zone(); offset%60 != 0 {
+			return fmt.Errorf("%s has an offset with seconds, which RFC 3339 can't represent; call UTC before you store it", path)
+		}
 	}
 	if !v.IsValid() || v.Type().Implements(reflect.TypeFor[json.Marshaler]()) {
 		return nil

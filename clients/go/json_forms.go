@@ -157,12 +157,3 @@ func ownByte(value any) (byte, bool) {
 	signed, err := strconv.Atoi(string(number))
 	return byte(signed), err == nil && signed < 0 && signed >= math.MinInt8
 }
-
-// isTranslated reports whether Go writes a stored time or duration in another form, which is the base.
-func isTranslated(stored string, base any) bool {
-	if _, isNumber := base.(json.Number); isNumber {
-		return javaDuration.MatchString(stored)
-	}
-	_, isForeign := ownTime(stored)
-	return isForeign && base != stored
-}

@@ -96,6 +96,9 @@ func (c *Client) Lock(ctx context.Context, bucket, name string, opts ...LockOpti
 	if o.wait != 0 {
 		a.waiterID = rand.Text()
 	}
+	waiting, stopWaiting := context.WithCancel(ctx)
+	defer stopWaiting()
+	c.followMembers(waiting, bucket)
 	lock, err := a.wait(ctx, op)
 	if err != nil {
 		cleaning, done := context.WithTimeout(c.ctx, lockCleanupWait)
@@ -281,6 +284,7 @@ func (a *acquisition) try(ctx context.Context) (*Lock, *CompareResult, error) {
 		return nil, taken, nil
 	}
 	l.ctx, l.end = context.WithCancelCause(c.ctx)
+	c.followMembers(l.ctx, key.Bucket)
 	if o.fixed {
 		go l.expire()
 	} else {

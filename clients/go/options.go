@@ -181,6 +181,35 @@ func WithCurrent() MutationOption {
 	return currentOption{}
 }
 
+// WithPrevious makes a put or delete return the state that it replaces, in [WriteResult.Previous]. In a linearizable
+// bucket, exactly one of several concurrent deletes gets the value.
+func WithPrevious() MutationOption {
+	return previousOption{}
+}
+
+// WithPurge makes a delete also erase the key's history, for example because a secret was stored by mistake.
+func WithPurge() DeleteOption {
+	return purgeOption{}
+}
+
+// WithValue makes a touch return the key's state, in [TouchResult.Current].
+func WithValue() TouchOption {
+	return valueOption{}
+}
+
+type previousOption struct{}
+
+func (previousOption) applyToPut(r *kindredv1.PutRequest)       { r.ReturnPrevious = new(true) }
+func (previousOption) applyToDelete(r *kindredv1.DeleteRequest) { r.ReturnPrevious = new(true) }
+
+type purgeOption struct{}
+
+func (purgeOption) applyToDelete(r *kindredv1.DeleteRequest) { r.Purge = new(true) }
+
+type valueOption struct{}
+
+func (valueOption) applyToTouch(r *kindredv1.TouchRequest) { r.ReturnValue = new(true) }
+
 type readOption func(*kindredv1.ReadOptions)
 
 func (f readOption) applyToRead(o *kindredv1.ReadOptions) { f(o) }

@@ -308,3 +308,14 @@ func (r *regions) takeUnknown(nodes []*kindredv1.Node) (problems []string) {
 	})
 	return problems
 }
+
+// learnMembers records the regions of members that may have joined since the client last asked its endpoints.
+func (r *regions) learnMembers(nodes []*kindredv1.PlacementNode) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, node := range nodes {
+		if node.GetRegion() != "" && r.regionOf[node.GetAddress()] == "" {
+			r.regionOf[node.GetAddress()] = node.GetRegion()
+		}
+	}
+}

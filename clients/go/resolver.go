@@ -40,9 +40,9 @@ func UnionOf[T cmp.Ordered]() Resolver {
 
 // MergeJSON returns a [Resolver] that decodes the siblings from JSON, calls merge and encodes the result. The resolver
 // skips deletions, and returns nil if every sibling is a deletion. The merge function receives the values from oldest
-// to newest. The result has the content type and metadata of the newest value.
+// to newest. The result has the content type and metadata of the newest value, and keeps the fields that T doesn't know.
 func MergeJSON[T any](merge func(values []T) (T, error)) Resolver {
-	return mergeDecoded(jsonCodec[T]{}, merge, false)
+	return mergeDecoded(jsonCodec[T]{}, merge, true)
 }
 
 // LastValue is a resolver for [Bucket.WithResolver] that keeps the most recently written value and discards the others.

@@ -22,6 +22,10 @@ type streamKind struct {
 	// only silence reveals a frozen node behind it.
 	silenceMax time.Duration
 	watch      bool
+	// endless reports whether the stream reconnects without a time limit. It may be nil.
+	endless func() bool
+	// failed receives each failure after which the stream reconnects. It may be nil.
+	failed func(*Error)
 }
 
 // A node sends a watch's heartbeat every 10 seconds, and normally reports a scan's progress every second.
@@ -32,7 +36,7 @@ var (
 
 // follow reads a resumable stream and calls take() for each message until it returns false. The stream is created by
 // open(), which must resume after the last message received. If the stream breaks or is silent for too long, follow
-// reopens it on the next endpoint, and gives up if it cannot do so within the client's timeout.
+// reopens it on the next endpoint, and gives up if it cannot do so within the client's timeout, unless it is endless.
 func follow[Message any](
 	ctx context.Context, c *Client, op operation, kind streamKind,
 	open opener[Message], take func(*Message) (more bool),
@@ -82,10 +86,16 @@ func follow[Message any](
 		if f.overQuota() {
 			deadline = time.Now().Add(max(f.retryAfter(), backoffMax) + c.options.timeout)
 		}
+		if kind.endless != nil && kind.endless() {
+			deadline = time.Now().Add(math.MaxInt64 / 2)
+		}
 		failed := a.failed(f, ended)
 		delay, again := a.next(f, ended != nil, time.Until(deadline))
 		if !again {
 			return failed
+		}
+		if kind.failed != nil {
+			kind.failed(failed)
 		}
 		if !sleep(ctx, delay) {
 			return failed.interruptedBy(cmp.Or(c.closedError(), ctx.Err()))

@@ -4,12 +4,17 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
+	"math/big"
 	"reflect"
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
+
+	"google.golang.org/grpc/codes"
 )
 
 // keepUnknown adds to the result of an update what T dropped from the stored values, which are sorted oldest first.
@@ -31,8 +36,15 @@ func (c jsonCodec[T]) keepUnknown(result []byte, stored ...[]byte) ([]byte, erro
 		if bytes.Equal(data, bases[i]) {
 			continue
 		}
+		foreign := map[string]bool{}
+		for other := range stored {
+			if other != i {
+				noteArrayItems(stored[other], foreign)
+				noteArrayItems(bases[other], foreign)
+			}
+		}
 		var err error
-		if result, err = c.restore(data, bases[i], result); err != nil {
+		if result, err = c.restore(data, bases[i], result, foreign); err != nil {
 			return nil, err
 		}
 	}
@@ -47,9 +59,9 @@ func (c jsonCodec[T]) roundTrip(data []byte) ([]byte, error) {
 	return c.Encode(value)
 }
 
-func (c jsonCodec[T]) restore(storedData, baseData, resultData []byte) ([]byte, error) {
+func (c jsonCodec[T]) restore(storedData, baseData, resultData []byte, foreign map[string]bool) ([]byte, error) {
 	if hasInvalidText(storedData) {
-		return nil, errors.New("the stored value has text that is not valid Unicode, which an update would change; replace the value with Put")
+		return nil, wouldLose("the stored value has text that is not valid Unicode, which an update would change; replace the value with Put")
 	}
 	var stored, base, result any
 	wanted, err := c.roundTrip(resultData)
@@ -57,8 +69,12 @@ func (c jsonCodec[T]) restore(storedData, baseData, resultData []byte) ([]byte, 
 	if err != nil {
 		return nil, err
 	}
-	attempt := func(keeps fieldFilter) ([]byte, error) {
-		merged := keeps.merge(stored, base, result)
+	attempt := func(keeps func(name string) bool) ([]byte, error) {
+		m := merger{keeps: keeps, foreign: foreign}
+		merged := m.merge(stored, base, result, "$")
+		if m.loss != "" {
+			return nil, wouldLose(m.loss + "; add, remove and edit array items in separate updates, or replace the value with Put")
+		}
 		if reflect.DeepEqual(merged, result) {
 			return resultData, nil
 		}
@@ -67,7 +83,7 @@ func (c jsonCodec[T]) restore(storedData, baseData, resultData []byte) ([]byte, 
 			return nil, err
 		}
 		if read, err := c.roundTrip(data); err != nil || !bytes.Equal(read, wanted) {
-			return nil, errors.New("the stored value has data that the type can't keep; replace the value with Put")
+			return nil, wouldLose("the stored value has data that the type can't keep; replace the value with Put")
 		}
 		return data, nil
 	}
@@ -83,6 +99,10 @@ func (c jsonCodec[T]) restore(storedData, baseData, resultData []byte) ([]byte, 
 	return attempt(func(name string) bool { return unknown[name] })
 }
 
+func wouldLose(message string) error {
+	return rejection(operation{name: "update", write: true}, codes.FailedPrecondition, ReasonUnspecified, message, nil)
+}
+
 // escapes matches a surrogate pair, the start of an unpaired surrogate, or the start of any other escape sequence.
 var escapes = regexp.MustCompile(`(?i)\\ud[89ab]..\\ud[c-f]|\\ud[89a-f]|\\.`)
 
@@ -92,18 +112,29 @@ func hasInvalidText(data []byte) bool {
 	return !utf8.Valid(data) || slices.ContainsFunc(escapes.FindAll(data, -1), isUnpaired)
 }
 
-// A fieldFilter reports whether to keep a stored field that the base lacks.
-type fieldFilter func(name string) bool
+// A merger restores one stored value.
+type merger struct {
+	// keeps reports whether to keep a stored field that the base lacks.
+	keeps func(name string) bool
+	// foreign holds the array items of the other siblings, which aren't edits of this sibling's items.
+	foreign map[string]bool
+	// loss describes stored data that the merge can't keep.
+	loss string
+}
 
-func (keeps fieldFilter) merge(stored, base, result any) any {
+func (m *merger) merge(stored, base, result any, path string) any {
 	if s, b, r, ok := allOfType[map[string]any](stored, base, result); ok {
-		return keeps.mergeObjects(s, b, r)
+		return m.mergeObjects(s, b, r, path)
 	}
 	if reflect.DeepEqual(base, result) {
 		return stored
 	}
 	if s, b, r, ok := allOfType[[]any](stored, base, result); ok && len(s) == len(b) {
-		return mergeArrays(s, b, r)
+		return m.mergeArrays(s, b, r, path)
+	} else if ok && slices.ContainsFunc(s, func(item any) bool {
+		return !slices.ContainsFunc(b, func(known any) bool { return !losesData(item, known) })
+	}) {
+		m.loss = "the type drops items of " + path
 	}
 	return result
 }
@@ -115,7 +146,7 @@ func allOfType[T any](stored, base, result any) (s, b, r T, ok bool) {
 	return s, b, r, isStored && isBase && isResult
 }
 
-func (keeps fieldFilter) mergeObjects(stored, base, result map[string]any) any {
+func (m *merger) mergeObjects(stored, base, result map[string]any, path string) any {
 	merged := maps.Clone(result)
 	for name, value := range stored {
 		own := ownName(name, stored, base, result)
@@ -123,9 +154,9 @@ func (keeps fieldFilter) mergeObjects(stored, base, result map[string]any) any {
 		if after, isSet := result[own]; isSet {
 			delete(merged, own)
 			if merged[name] = after; isKnown {
-				merged[name] = keeps.merge(value, before, after)
+				merged[name] = m.merge(value, before, after, path+"."+name)
 			}
-		} else if _, isRestored := result[name]; !isKnown && !isRestored && keeps(name) {
+		} else if _, isRestored := result[name]; !isKnown && !isRestored && m.keeps(name) {
 			merged[name] = value
 		}
 	}
@@ -147,33 +178,87 @@ func ownName(name string, stored map[string]any, written ...map[string]any) stri
 	return name
 }
 
-// mergeArrays restores the items that the caller didn't change. Items have no identity, so an edited item counts as
-// a new one.
-func mergeArrays(stored, base, result []any) any {
-	text := func(item any) string {
-		data, _ := json.Marshal(item) // Decoded JSON can always be encoded.
-		return string(data)
-	}
-	unmatched := map[string][]int{}
-	for i, item := range result {
-		unmatched[text(item)] = append(unmatched[text(item)], i)
-	}
-	merged := slices.Clone(result)
-	for i, item := range stored {
-		lossy, key := losesData(item, base[i]), text(base[i])
-		if len(unmatched[key]) == 0 && lossy {
-			key = text(item) // The item may have been restored from another sibling.
+func textOf(item any) string {
+	data, _ := json.Marshal(item) // Decoded JSON can always be encoded.
+	return string(data)
+}
+
+// noteArrayItems adds the text of every array item in a JSON value, at any depth.
+func noteArrayItems(data []byte, texts map[string]bool) {
+	var note func(value any)
+	note = func(value any) {
+		items, _ := value.([]any)
+		for _, item := range items {
+			texts[textOf(item)] = true
+			note(item)
 		}
-		if places := unmatched[key]; len(places) > 0 {
-			if unmatched[key] = places[1:]; lossy {
-				merged[places[0]] = item
+		fields, _ := value.(map[string]any)
+		for _, field := range fields {
+			note(field)
+		}
+	}
+	var value any
+	_ = decodeWithDigits(data, &value) // The codec has already decoded this data.
+	note(value)
+}
+
+// mergeArrays restores the items that the caller didn't change, wherever they have moved. Items have no identity, so an
+// edited item is recognized only at its old index in an array of the same length.
+func (m *merger) mergeArrays(stored, base, result []any, path string) any {
+	merged, aligned := slices.Clone(result), len(stored) == len(result)
+	// Equal items can differ in their unknown fields, so an item that is still in its place goes first.
+	stayed := func(i int) bool { return aligned && reflect.DeepEqual(base[i], result[i]) }
+	free := map[string][]int{}
+	for i, item := range result {
+		if !stayed(i) {
+			free[textOf(item)] = append(free[textOf(item)], i)
+		}
+	}
+	var gone []int
+	placed := map[string][]any{}
+	for i, item := range stored {
+		known := textOf(base[i])
+		key, place := known, i
+		if !stayed(i) {
+			if len(free[key]) == 0 {
+				key = textOf(item) // The item may have been restored from another sibling.
 			}
+			if len(free[key]) == 0 {
+				gone = append(gone, i)
+				continue
+			}
+			place, free[key] = free[key][0], free[key][1:]
+		}
+		merged[place], placed[known] = item, append(placed[known], item)
+	}
+	added := map[int]bool{}
+	for text, places := range free {
+		for _, place := range places {
+			if !m.foreign[text] {
+				added[place] = true
+			}
+		}
+	}
+	gone = slices.DeleteFunc(gone, func(i int) bool {
+		edited := aligned && added[i]
+		if edited {
+			merged[i] = m.merge(stored[i], base[i], result[i], fmt.Sprintf("%s[%d]", path, i))
+			delete(added, i)
+		}
+		return edited
+	})
+	for _, i := range gone {
+		differs := func(twin any) bool { return !reflect.DeepEqual(twin, stored[i]) }
+		if slices.ContainsFunc(placed[textOf(base[i])], differs) {
+			m.loss = fmt.Sprintf("%s[%d] differs from another item only in content that the type doesn't know", path, i)
+		} else if len(added) > 0 && losesData(stored[i], base[i]) {
+			m.loss = fmt.Sprintf("%s[%d] has content that the type doesn't know, and was either edited or removed", path, i)
 		}
 	}
 	return merged
 }
 
-// losesData reports whether the base lacks, has rounded or has translated a stored field.
+// losesData reports whether the base lacks or has changed a part of the stored value, other than in its notation.
 func losesData(stored, base any) bool {
 	switch stored := stored.(type) {
 	case map[string]any:
@@ -183,6 +268,7 @@ func losesData(stored, base any) bool {
 				return true
 			}
 		}
+		return false
 	case []any:
 		items, _ := base.([]any)
 		for i, item := range stored {
@@ -190,12 +276,20 @@ func losesData(stored, base any) bool {
 				return true
 			}
 		}
+		return false
 	case string:
-		return base == nil || isTranslated(stored, base)
-	case nil:
-	default:
-		number, _ := stored.(json.Number)
-		return base == nil || len(number) > floatDigits && base != stored
+		text, _ := base.(string)
+		storedTime, storedErr := time.Parse(time.RFC3339, stored)
+		baseTime, baseErr := time.Parse(time.RFC3339, text)
+		return base != stored && (storedErr != nil || baseErr != nil || !storedTime.Equal(baseTime))
+	case json.Number:
+		number, _ := base.(json.Number)
+		storedNumber, _, storedErr := big.ParseFloat(string(stored), 10, numberBits, big.ToNearestEven)
+		baseNumber, _, baseErr := big.ParseFloat(string(number), 10, numberBits, big.ToNearestEven)
+		return number != stored && (storedErr != nil || baseErr != nil || storedNumber.Cmp(baseNumber) != 0)
 	}
-	return false
+	return stored != nil && base != stored
 }
+
+// numberBits is the precision with which two notations of a number are compared.
+const numberBits = 1024

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
@@ -93,8 +94,8 @@ func (f updateOption) applyToUpdate(u *update) { f(u) }
 // until the client's timeout (see [WithTimeout]). That timeout also limits each read and write. If time runs out after
 // the new value was written, Update succeeds and the next update merges the remaining siblings.
 //
-// The change function may be called more than once, but only if the previous write was definitely not applied. If the
-// function returns an error, Update stops and returns that error.
+// The change function may be called more than once, but only if the previous write was definitely not applied, or
+// if the key has expired since the read. If the function returns an error, Update stops and returns that error.
 func (c *Client) Update(
 	ctx context.Context, bucket, key string, change func(current *Value) (Change, error), opts ...UpdateOption,
 ) (*UpdateResult, error) {
@@ -153,8 +154,10 @@ func (u *update) run(ctx context.Context) (*UpdateResult, error) {
 	if u.deadline, ok = ctx.Deadline(); !ok {
 		u.deadline = time.Now().Add(u.client.options.timeout)
 	}
-	for {
-		u.left--
+	for expiries := 0; ; {
+		if expiries == expiriesMax {
+			return nil, u.conflict(false, fmt.Errorf("the key expired during the update %d times", expiries))
+		}
 		current, err := u.read(ctx)
 		if err != nil {
 			return nil, err
@@ -168,7 +171,25 @@ func (u *update) run(ctx context.Context) (*UpdateResult, error) {
 		if change.kind == keep {
 			return &UpdateResult{Value: current, Context: u.context, VersionsHeld: len(u.versions)}, nil
 		}
+		// A time that had passed before the read only shows that the client's clock is ahead.
+		kept := u.keptExpiry(change)
+		if u.cycleStart.Before(kept) && !time.Now().Before(kept) {
+			expiries++
+			continue
+		}
+		u.left--
 		result, err := u.write(ctx, change)
+		if err == nil && !kept.IsZero() && !time.Now().Before(kept) {
+			state, err := u.get(ctx, append(slices.Clip(u.readOptions), WithMinContext(result.Context), readAllVersions))
+			if err != nil {
+				return nil, afterWrite("update", status.Code(err), fmt.Errorf("the new value may have expired: %w", err))
+			}
+			if _, absent := state.(*Absent); absent {
+				expiries++
+				u.left++
+				continue
+			}
+		}
 		if err == nil {
 			return u.mergeSiblings(ctx, change, result)
 		}
@@ -182,6 +203,20 @@ func (u *update) run(ctx context.Context) (*UpdateResult, error) {
 			return nil, u.conflict(false, lostRaces{u.races, err, cmp.Or(ctx.Err(), context.DeadlineExceeded)})
 		}
 	}
+}
+
+// expiriesMax limits how often an update starts over because the key has expired. It then starts without an expiration
+// time, so only other writers can cause a repeat.
+const expiriesMax = 3
+
+// keptExpiry returns the expiration time that a change would keep, or the zero time. A linearizable bucket needs no such
+// check, because it rejects the write of an expired key.
+func (u *update) keptExpiry(change Change) time.Time {
+	inherited, _ := u.expiryOfWrite().(inheritedExpiry)
+	if kept, ok := inherited.fallback.(expireTimeOption); ok && change.kind == store {
+		return time.Time(kept)
+	}
+	return time.Time{}
 }
 
 // lostRaces explains why an update gave up. It omits the text of the last rejection, whose advice is meant for a put.

@@ -1,8 +1,10 @@
 package kindred
 
 import (
+	"cmp"
 	"context"
 	"iter"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -23,11 +25,12 @@ type ReadWatchOption interface {
 }
 
 type watchSettings struct {
-	request  *kindredv1.WatchRequest
-	keys     *kindredv1.KeyRange
-	hasRange bool
-	key      *string
-	token    string
+	request            *kindredv1.WatchRequest
+	keys               *kindredv1.KeyRange
+	hasRange           bool
+	key                *string
+	token              string
+	onConnectionChange func(error)
 }
 
 // WithKey watches a single key instead of a range, group or bucket.
@@ -41,7 +44,7 @@ func WithIncludeCurrent() WatchOption {
 }
 
 // WithReportExpiry makes a watch report a key as absent as soon as it or its lease expires. It implies
-// [WithIncludeCurrent], and the watch reports a [*Gap] whenever it reconnects.
+// [WithIncludeCurrent], and the watch can report a [*Gap] whenever it reconnects.
 func WithReportExpiry() WatchOption {
 	return watchOption(func(s *watchSettings) { s.request.IncludeCurrent, s.request.ReportExpiry = true, proto.Bool(true) })
 }
@@ -50,6 +53,12 @@ func WithReportExpiry() WatchOption {
 // The default is the bucket's read level.
 func WithWatchConsistency(level Consistency) WatchOption {
 	return watchOption(func(s *watchSettings) { s.request.Consistency = kindredv1.ConsistencyLevel(level).Enum() })
+}
+
+// OnConnectionChange makes a watch call notify with the error when it loses its connection, and with nil once it has one
+// again. The watch notices either only while your loop waits for an event.
+func OnConnectionChange(notify func(err error)) WatchOption {
+	return watchOption(func(s *watchSettings) { s.onConnectionChange = notify })
 }
 
 type watchOption func(*watchSettings)
@@ -68,9 +77,10 @@ type WatchEvent interface{ isWatchEvent() }
 type KeyChange struct {
 	Key   string
 	State GetResult
-	// Replayed is true if the change was redelivered because the watch switched to another replica. You may already
-	// have seen a newer state of the key.
+	// Replayed is true if the watch has switched to another replica, so you may have seen this state or a concurrent one.
 	Replayed bool
+	// Group is the key's group, or "" if it has none.
+	Group string
 }
 
 // A Gap means that the watch may have missed changes. With [WithIncludeCurrent], the watch then redelivers every
@@ -86,12 +96,17 @@ func (*KeyChange) isWatchEvent() {}
 func (*Gap) isWatchEvent()       {}
 func (*Synced) isWatchEvent()    {}
 
-// A Watch streams changes to keys. It is not safe for concurrent use.
+// A Watch streams changes to keys. Only [Watch.DisconnectedSince] is safe for concurrent use.
 type Watch struct {
-	client        *Client
-	request       *kindredv1.WatchRequest
-	invalid       error
-	completeUntil time.Time
+	client             *Client
+	bucket             string
+	onConnectionChange func(error)
+	// started is true once a node has sent a message.
+	started           bool
+	disconnectedSince atomic.Pointer[time.Time]
+	request           *kindredv1.WatchRequest
+	invalid           error
+	completeUntil     time.Time
 }
 
 // Watch returns a stream of the changes that any client makes to a key, range, group or bucket:
@@ -103,9 +118,9 @@ func (c *Client) Watch(bucket string, opts ...WatchOption) *Watch {
 		opt.applyToWatch(s)
 	}
 	op := operation{name: "watch", key: Key{Bucket: bucket}}
-	w := &Watch{client: c, request: s.request, invalid: op.invalidKey()}
+	w := &Watch{client: c, bucket: bucket, onConnectionChange: s.onConnectionChange, request: s.request, invalid: op.invalidKey()}
 	if s.key == nil {
-		s.request.Target = &kindredv1.WatchRequest_Range{Range: s.keys}
+		s.request.Target = &kindredv1.WatchRequest_Range{Range: scoped(s.keys)}
 	} else {
 		s.request.Target = &kindredv1.WatchRequest_Key{Key: Key{bucket, *s.key}.proto()}
 		if s.hasRange {
@@ -120,31 +135,59 @@ func (c *Client) Watch(bucket string, opts ...WatchOption) *Watch {
 	return w
 }
 
-// All yields events until the loop exits or ctx is done. If a node fails, the watch resumes on another node. The watch
-// fails if it cannot resume within the client's timeout (see [WithTimeout]). A later loop continues from
-// [Watch.ResumeToken].
+// All yields events until the loop exits or ctx is done. It fails if no node accepts the watch within the client's timeout
+// (see [WithTimeout]). After that, it reconnects for as long as necessary, and only an error that a read wouldn't retry
+// ends it. A later loop continues from [Watch.ResumeToken].
 func (w *Watch) All(ctx context.Context) iter.Seq2[WatchEvent, error] {
 	return func(yield func(WatchEvent, error) bool) {
-		err := w.invalid
-		if err == nil {
-			op := operation{name: "watch", spread: true}
-			err = follow(ctx, w.client, op, watchKind, w.open, func(m *kindredv1.WatchResponse) bool {
-				for _, event := range eventsOf(m) {
-					if !yield(event, nil) {
-						return false
-					}
+		err := w.follow(ctx, func(m *kindredv1.WatchResponse) bool {
+			for _, event := range eventsOf(m) {
+				if !yield(event, nil) {
+					return false
 				}
-				w.request.ResumeToken = m.GetResumeToken()
-				if until := m.GetCompleteUntil(); until != nil {
-					w.completeUntil = until.AsTime()
-				}
-				return true
-			})
-		}
+			}
+			return true
+		})
 		if err != nil {
 			yield(nil, err)
 		}
 	}
+}
+
+// follow calls take for each message until it returns false.
+func (w *Watch) follow(ctx context.Context, take func(*kindredv1.WatchResponse) bool) error {
+	if w.invalid != nil {
+		return w.invalid
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	w.client.followMembers(ctx, w.bucket)
+	kind := watchKind
+	kind.endless = func() bool { return w.started }
+	kind.failed = func(err *Error) {
+		if w.started && w.disconnectedSince.CompareAndSwap(nil, new(time.Now())) && w.onConnectionChange != nil {
+			w.onConnectionChange(err)
+		}
+	}
+	return follow(ctx, w.client, operation{name: "watch", spread: true}, kind, w.open, func(m *kindredv1.WatchResponse) bool {
+		w.started = true
+		if w.disconnectedSince.Swap(nil) != nil && w.onConnectionChange != nil {
+			w.onConnectionChange(nil)
+		}
+		if !take(m) {
+			return false
+		}
+		w.request.ResumeToken = m.GetResumeToken()
+		if until := m.GetCompleteUntil(); until != nil {
+			w.completeUntil = until.AsTime()
+		}
+		return true
+	})
+}
+
+// DisconnectedSince returns when the watch lost its connection, or the zero time while it has one.
+func (w *Watch) DisconnectedSince() time.Time {
+	return *cmp.Or(w.disconnectedSince.Load(), new(time.Time))
 }
 
 func (w *Watch) open(ctx context.Context, conn grpc.ClientConnInterface) (grpc.ServerStreamingClient[kindredv1.WatchResponse], error) {
@@ -159,6 +202,7 @@ func eventsOf(m *kindredv1.WatchResponse) []WatchEvent {
 	for _, change := range m.GetChanges() {
 		events = append(events, &KeyChange{
 			Key: nameOf(change.GetKey()), State: stateFromProto(change.GetState()), Replayed: change.GetReplayed(),
+			Group: string(change.GetKey().GetGroup()),
 		})
 	}
 	if m.GetSynced() {

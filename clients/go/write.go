@@ -2,6 +2,9 @@ package kindred
 
 import (
 	"context"
+	"errors"
+
+	"google.golang.org/grpc/codes"
 
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
@@ -19,6 +22,10 @@ type WriteResult struct {
 	Report       WriteReport
 	// Revision is the key's revision after this write. It is 0 if the bucket is not linearizable.
 	Revision uint64
+	// Previous is the state that the write replaced. It is nil without [WithPrevious].
+	Previous GetResult
+	// Existed reports whether a deleted key had a value. Without [WithPrevious], it is nil if the node didn't read the key.
+	Existed *bool
 }
 
 // A TouchResult is the result of a touch.
@@ -29,6 +36,8 @@ type TouchResult struct {
 	Context CausalContext
 	// Report describes how the write was replicated. It is zero if Applied is false.
 	Report WriteReport
+	// Current is the key's state after the touch. It is nil without [WithValue].
+	Current GetResult
 }
 
 // A WriteReport describes a write's progress when the response was sent. Replication to the remaining replicas
@@ -184,6 +193,7 @@ func putResultFromProto(r *kindredv1.PutResponse) *WriteResult {
 		VersionsHeld: int(r.GetVersionsHeld()),
 		Report:       writeReportFromProto(r.GetReport()),
 		Revision:     r.GetRevision(),
+		Previous:     optionalState(r.GetPrevious()),
 	}
 }
 
@@ -194,7 +204,40 @@ func deleteResultFromProto(r *kindredv1.DeleteResponse) *WriteResult {
 		VersionsHeld: int(r.GetVersionsHeld()),
 		Report:       writeReportFromProto(r.GetReport()),
 		Revision:     r.GetRevision(),
+		Previous:     optionalState(r.GetPrevious()),
+		Existed:      r.Existed,
 	}
+}
+
+func optionalState(r *kindredv1.GetResponse) GetResult {
+	if r == nil {
+		return nil
+	}
+	return stateFromProto(r)
+}
+
+// missingState returns an error if a node has applied a write, but has ignored its request for a state.
+func (op *operation) missingState(request, response any) error {
+	var missing bool
+	switch r := response.(type) {
+	case *kindredv1.PutResponse:
+		put := request.(*kindredv1.PutRequest)
+		missing = put.GetReturnPrevious() && r.Previous == nil && (put.Condition == nil || r.GetApplied())
+	case *kindredv1.DeleteResponse:
+		deletion := request.(*kindredv1.DeleteRequest)
+		missing = deletion.GetReturnPrevious() && r.Previous == nil && (deletion.Condition == nil || r.GetApplied())
+	case *kindredv1.TouchResponse:
+		missing = request.(*kindredv1.TouchRequest).GetReturnValue() && r.Current == nil && r.GetApplied()
+	}
+	if !missing {
+		return nil
+	}
+	return afterWrite(op.name, codes.Unimplemented, errors.New("the node didn't return the key's state; upgrade the cluster"))
+}
+
+// afterWrite returns the error for a call that fails although its write has succeeded.
+func afterWrite(op string, code codes.Code, cause error) error {
+	return &Error{Op: op, Code: code, Message: cause.Error(), Outcome: OutcomeApplied, Attempts: 1, cause: cause}
 }
 
 func touchResultFromProto(r *kindredv1.TouchResponse) *TouchResult {
@@ -202,6 +245,7 @@ func touchResultFromProto(r *kindredv1.TouchResponse) *TouchResult {
 		Applied: r.GetApplied(),
 		Context: CausalContext{r.GetContext()},
 		Report:  writeReportFromProto(r.GetReport()),
+		Current: optionalState(r.GetCurrent()),
 	}
 }
 

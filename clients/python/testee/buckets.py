@@ -92,7 +92,7 @@ async def typed(client: Any, request: Json) -> Json:
                 "value": await awaited(bucket.update(key, lambda items: [*(items or []), request["add"]]))
             }
         case "list":
-            options = {name: _text(request[name]) for name in ("start", "end") if name in request}
+            options: Json = {name: _text(request[name]) for name in ("start", "end") if name in request}
             options |= {name: request[name] for name in ("limit", "reverse", "ungrouped") if name in request}
             page = bucket.list(prefix, resume_token=request.get("resumeToken"), **options)
             entries = [listing.entry(*each) for each in await listed(page)]

@@ -77,7 +77,9 @@ def count(client: Any, request: Json) -> Any:
 
 
 def _range(request: Json) -> Json:
-    bounds = {name: codec.to_bytes(request[name]) for name in ("prefix", "start", "end") if name in request}
+    bounds: Json = {
+        name: codec.to_bytes(request[name]) for name in ("prefix", "start", "end") if name in request
+    }
     return {**bounds, "ungrouped": request.get("ungrouped", False)}
 
 

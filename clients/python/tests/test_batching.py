@@ -377,7 +377,20 @@ async def test_window_skips_a_call_that_has_little_time_left() -> None:
     slots = list(iter(window.try_enter, None))
     late, patient = window.wait(0, lambda: None), window.wait(600, lambda: None)
     window.leave(slots[0])
-    assert (late.slot, patient.slot) == (None, slots[0])
+    assert late.slot is None
+    assert patient.slot is not None
+
+
+def test_window_counts_bytes_and_keeps_the_order() -> None:
+    window = _call_window.CallWindow(100)
+    oversized = window.try_enter(150)
+    heavy, other, light = (window.wait(600, lambda: None, weight) for weight in (60, 60, 10))
+    assert oversized is not None
+    window.leave(oversized)
+    assert [bool(each.slot) for each in (heavy, other, light)] == [True, False, False]
+    assert window.try_enter(10) is None
+    window.cancel(other)
+    assert light.slot is not None
 
 
 async def test_stuck_calls_stop_counting(busy: Any, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -156,7 +156,6 @@ async def test_watch_yields_typed_changes(client: Any, key: str) -> None:
         assert event.value == 1
     assert event.key == key
     await leave(events)
-    assert bucket._typed.event(kindred.Gap()) == kindred.Gap()
 
 
 async def test_update_explains_how_to_delete_the_key(client: Any, key: str) -> None:
@@ -309,6 +308,8 @@ async def test_failed_batch_item_never_vanishes(
     while not any("1 of 2 writes failed" in message for message in caplog.messages):
         assert time.monotonic() < deadline
         await start_call(client.get, "default", key)
+    with pytest.raises(kindred.BatchError, match="never read"):
+        await awaited(client.close())
 
 
 def test_server_reports_why_it_cannot_start(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

@@ -47,7 +47,7 @@ async def test_group_scan_yields_the_keys_of_the_group(node: ScriptedNode, make_
     node.streams = [[kv_pb2.ScanResponse(rows=[row], done=True)] for _ in range(2)]
     client = make_client(node)
     assert await listed(client.scan("b/g", prefix="k", reverse=True)) == [b"k"]
-    assert await awaited(client.count("b")) == 0
+    assert await awaited(client.count("b", ungrouped=True)) == 0
     requests: list[Any] = [request for _, request in node.received]
     assert [(each.range.bucket, each.range.group, each.reverse) for each in requests] == [
         ("b", b"g", True),

@@ -179,7 +179,7 @@ def test_bucket_settings_and_local_deletion() -> None:
             steps.send(bucket_pb2.GetBucketResponse(bucket=bucket_pb2.Bucket(copies={"us": 2, "eu": 3})))
 
         for local in (False, True):
-            start = next(client.bucket("b")._typed.delete_prefix("a", False, local))
+            start = next(client.bucket("b")._typed.delete_prefix("a", False, local, False))
             assert isinstance(start, Call)
             assert isinstance(start.request, operation_pb2.StartDeleteRequest)
             assert (start.request.HasField("local"), start.request.local) == (local, local)

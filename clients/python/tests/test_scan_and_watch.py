@@ -174,6 +174,24 @@ async def test_watch_yields_changed_gap_and_synced_events(
     assert (requests[0].key.key, requests[0].include_current) == (b"a", True)
 
 
+async def test_started_watch_outlasts_the_timeout_and_reports_its_connection(
+    node: ScriptedNode, make_client: MakeClient
+) -> None:
+    message, errors = watch_pb2.WatchResponse, list[KindredError | None]()
+    client = make_client(node, timeout=1e-9)
+    node.streams = [[message(synced=True), DRAINING], [DRAINING], [DRAINING], [message(gap=True)]]
+    watch = client.watch("b", on_connection_change=errors.append)
+    assert await first_items(watch, 2) == [Synced(), Gap()]
+    assert [error and error.reason for error in errors] == [Reason.NODE_DRAINING, None]
+    assert watch.disconnected_since is None
+    node.streams = [[DRAINING]]
+    with pytest.raises(KindredError):
+        await first_items(client.watch("b"), 1)
+    node.streams = [[fail(grpc.StatusCode.NOT_FOUND, types_pb2.ERROR_REASON_BUCKET_UNKNOWN)]]
+    with pytest.raises(KindredError, match="BUCKET_UNKNOWN"):
+        await first_items(watch, 1)
+
+
 def test_watch_rejects_a_key_with_a_range() -> None:
     with Client("127.0.0.1:1") as client, pytest.raises(InvalidRequestError, match="not both"):
         client.watch("b", key="a", prefix="a")

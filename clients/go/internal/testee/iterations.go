@@ -16,6 +16,7 @@ type iteration struct {
 	next  func() (object, error, bool)
 	stop  func()
 	token func() string
+	watch *kindred.Watch
 	// yielded holds all items yielded so far.
 	yielded []object
 }
@@ -23,7 +24,9 @@ type iteration struct {
 func begin(client *kindred.Client, r *request) (*iteration, error) {
 	if r.Op == "watch" {
 		watch := client.Watch(r.Bucket, r.watchOptions()...)
-		return newIteration(watch.All(context.Background()), eventOf, watch.ResumeToken), nil
+		events := newIteration(watch.All(context.Background()), eventOf, watch.ResumeToken)
+		events.watch = watch
+		return events, nil
 	}
 	opts, err := r.scanOptions()
 	if err != nil {
@@ -31,8 +34,13 @@ func begin(client *kindred.Client, r *request) (*iteration, error) {
 	}
 	if r.Values {
 		scan := client.ScanValues(r.Bucket, opts...)
-		entry := func(e kindred.Entry) object { return stateOf(e.Key, e.State) }
+		entry := func(e kindred.Entry) object { return inGroup(e.Group, stateOf(e.Key, e.State)) }
 		return newIteration(scan.All(context.Background()), entry, scan.ResumeToken), nil
+	}
+	if r.Delimiter != nil || optional(r.Prefix)+optional(r.Start)+optional(r.End) == "" {
+		// Only rows can name a key's group.
+		scan := client.ScanRows(r.Bucket, opts...)
+		return newIteration(scan.All(context.Background()), rowOf, scan.ResumeToken), nil
 	}
 	scan := client.Scan(r.Bucket, opts...)
 	return newIteration(scan.All(context.Background()), keyOf, scan.ResumeToken), nil
@@ -58,6 +66,9 @@ func (i *iteration) execute(r *request) (any, error) {
 	if r.Op == "leave" {
 		i.stop()
 		return object{}, nil
+	}
+	if r.Op == "connected" {
+		return object{"connected": i.watch.DisconnectedSince().IsZero()}, nil
 	}
 	count := math.MaxInt
 	if r.Count != nil {
@@ -87,6 +98,9 @@ func (r *request) rangeOptions() []kindred.RangeOption {
 	if r.End != nil {
 		opts = append(opts, kindred.WithEnd(string(*r.End)))
 	}
+	if r.Ungrouped {
+		opts = append(opts, kindred.WithoutGroups())
+	}
 	return append(opts, kindred.WithResumeToken(r.ResumeToken))
 }
 
@@ -97,6 +111,9 @@ func (r *request) scanOptions() ([]kindred.ScanOption, error) {
 	}
 	if r.Limit > 0 {
 		opts = append(opts, kindred.WithLimit(r.Limit))
+	}
+	if r.Delimiter != nil {
+		opts = append(opts, kindred.WithDelimiter(*r.Delimiter))
 	}
 	if r.Reverse {
 		opts = append(opts, kindred.WithReverse())
@@ -128,7 +145,7 @@ func (r *request) watchOptions() []kindred.WatchOption {
 func eventOf(event kindred.WatchEvent) object {
 	switch e := event.(type) {
 	case *kindred.KeyChange:
-		o := stateOf(e.Key, e.State)
+		o := inGroup(e.Group, stateOf(e.Key, e.State))
 		o["kind"] = "change"
 		return o
 	case *kindred.Gap:
@@ -145,6 +162,40 @@ func stateOf(key string, state kindred.GetResult) object {
 	}
 	o["key"] = keyOf(key)["key"]
 	return o
+}
+
+func inGroup(group string, o object) object {
+	if group != "" {
+		o["group"] = group
+	}
+	return o
+}
+
+func rowOf(row kindred.Row) object {
+	o := inGroup(row.Group, keyOf(row.Key))
+	if row.IsFolder {
+		o["folder"] = true
+	}
+	return o
+}
+
+func optional(bytes *[]byte) string {
+	if bytes == nil {
+		return ""
+	}
+	return string(*bytes)
+}
+
+// collect renders all items of a scan.
+func collect[T, R any](items iter.Seq2[T, error], render func(T) R) ([]R, error) {
+	all := []R{}
+	for item, err := range items {
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, render(item))
+	}
+	return all, nil
 }
 
 func keyOf(key string) object {

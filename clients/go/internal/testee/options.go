@@ -115,6 +115,9 @@ func (a *arguments) putOptions() ([]kindred.PutOption, error) {
 	case a.KeepExpiry:
 		opts = append(opts, kindred.WithKeptExpiry())
 	}
+	if a.ReturnPrevious {
+		opts = append(opts, kindred.WithPrevious())
+	}
 	return opts, nil
 }
 
@@ -124,6 +127,12 @@ func (a *arguments) deleteOptions() ([]kindred.DeleteOption, error) {
 		return nil, err
 	}
 	var opts []kindred.DeleteOption
+	if a.ReturnPrevious {
+		opts = append(opts, kindred.WithPrevious())
+	}
+	if a.Purge {
+		opts = append(opts, kindred.WithPurge())
+	}
 	for _, opt := range write {
 		opts = append(opts, opt)
 	}
@@ -146,6 +155,9 @@ func (a *arguments) touchOptions() ([]kindred.TouchOption, error) {
 		return nil, err
 	}
 	var opts []kindred.TouchOption
+	if a.ReturnValue {
+		opts = append(opts, kindred.WithValue())
+	}
 	for _, opt := range write {
 		opts = append(opts, opt)
 	}

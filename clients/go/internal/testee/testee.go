@@ -24,6 +24,7 @@ type testee struct {
 	// iterations holds the open scans and watches.
 	iterations map[string]*iteration
 	adders     map[string]*adder
+	mirrors    map[string]*mirrored
 	running    map[json.Number]context.CancelFunc
 }
 
@@ -34,6 +35,7 @@ func newTestee() *testee {
 		pipelines:  make(map[string]*kindred.Pipeline),
 		locks:      make(map[string]*kindred.Lock),
 		iterations: make(map[string]*iteration),
+		mirrors:    make(map[string]*mirrored),
 		adders:     make(map[string]*adder),
 		running:    make(map[json.Number]context.CancelFunc),
 	}
@@ -87,6 +89,10 @@ type work func(context.Context) (any, error)
 func (t *testee) workOf(r *request) (work, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if r.Mirror != "" && r.Op != "mirror" {
+		mirror, err := lookUp(t.mirrors, r.Mirror)
+		return func(context.Context) (any, error) { return mirror.execute(r) }, err
+	}
 	switch r.Op {
 	case "hello":
 		return done(object{"language": "go", "version": version, "features": []string{}})
@@ -110,7 +116,7 @@ func (t *testee) workOf(r *request) (work, error) {
 			return nil, err
 		}
 		return func(ctx context.Context) (any, error) { return pipelined(ctx, pipeline, r.Operations) }, nil
-	case "take", "leave":
+	case "take", "leave", "connected":
 		iteration, err := lookUp(t.iterations, r.Scan+r.Watch)
 		if err != nil {
 			return nil, err
@@ -162,6 +168,8 @@ func (t *testee) workOf(r *request) (work, error) {
 		}
 		t.iterations[r.Scan+r.Watch] = iteration
 		return done(object{})
+	case "mirror":
+		return func(ctx context.Context) (any, error) { return t.mirror(ctx, client, r) }, nil
 	case "discovery":
 		return done(object{"problem": client.DiscoveryProblem()})
 	case "beginAdding":
@@ -282,9 +290,31 @@ func onClient(client *kindred.Client, r *request) (work, error) {
 		}, err
 	case "deletePrefix":
 		return func(ctx context.Context) (any, error) {
-			result, err := client.DeletePrefix(ctx, bucket, string(*r.Prefix))
+			if r.All {
+				deleted, err := scopedBucket[any](client, bucket, r.Ungrouped).DeleteAll(ctx)
+				return object{"deleted": deleted, "skipped": 0}, err
+			}
+			result, err := client.DeletePrefix(ctx, bucket, optional(r.Prefix))
 			return object{"deleted": result.Deleted, "skipped": result.Skipped}, err
 		}, nil
+	case "deleteRange":
+		return func(ctx context.Context) (any, error) {
+			result, err := client.DeleteRange(ctx, bucket, optional(r.Start), optional(r.End))
+			return object{"deleted": result.Deleted, "skipped": result.Skipped}, err
+		}, nil
+	case "groups":
+		return func(ctx context.Context) (any, error) {
+			groups, err := collect(client.Groups(bucket).All(ctx), func(group string) string { return group })
+			return object{"groups": groups}, err
+		}, nil
+	case "history":
+		return func(ctx context.Context) (any, error) { return history(ctx, client, r) }, nil
+	case "revert":
+		return func(ctx context.Context) (any, error) { return revert(ctx, client, r) }, nil
+	case "revertPrefix":
+		return func(ctx context.Context) (any, error) { return revertPrefix(ctx, client, r) }, nil
+	case "burst":
+		return func(ctx context.Context) (any, error) { return burst(ctx, client, r), nil }, nil
 	case "typed":
 		return func(ctx context.Context) (any, error) { return typed(ctx, client, r.typed) }, nil
 	case "ensureBucket":

@@ -42,7 +42,11 @@ func transact(ctx context.Context, client *kindred.Client, lock *kindred.Lock, r
 		return nil, err
 	}
 	result, err := t.Commit(ctx, opts...)
-	return object{"applied": result.Applied, "failedCheck": result.FailedCheck, "revisions": result.Revisions, "replayed": result.Replayed}, err
+	counts := []string{}
+	for _, count := range result.Counts {
+		counts = append(counts, decimal(count.Count))
+	}
+	return object{"counts": counts, "applied": result.Applied, "failedCheck": result.FailedCheck, "revisions": result.Revisions, "replayed": result.Replayed}, err
 }
 
 func getTogether(ctx context.Context, client *kindred.Client, r *request) (any, error) {

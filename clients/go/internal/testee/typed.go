@@ -26,6 +26,14 @@ type typedArguments struct {
 	Entries  []typedEntry    `json:"entries"`
 	Add      string          `json:"add"`
 	TTLMs    *integer        `json:"ttlMs"`
+
+	Start       []byte `json:"start"`
+	End         []byte `json:"end"`
+	Limit       int    `json:"limit"`
+	Reverse     bool   `json:"reverse"`
+	Ungrouped   bool   `json:"ungrouped"`
+	ResumeToken string `json:"resumeToken"`
+	At          *point `json:"at"`
 }
 
 type typedEntry struct {
@@ -51,7 +59,7 @@ func typed(ctx context.Context, client *kindred.Client, a typedArguments) (any, 
 	case "any":
 		return onKey(ctx, kindred.NewBucket[any](client, a.Bucket), a)
 	}
-	bucket := kindred.NewBucket[[]string](client, a.Bucket)
+	bucket := scopedBucket[[]string](client, a.Bucket, a.Ungrouped)
 	if a.Resolver == "union" {
 		bucket = bucket.WithResolver(func(sets [][]string) ([]string, error) {
 			return slices.Compact(slices.Sorted(slices.Values(slices.Concat(sets...)))), nil
@@ -82,28 +90,27 @@ func typed(ctx context.Context, client *kindred.Client, a typedArguments) (any, 
 		applied, err := bucket.Touch(ctx, key, expiry)
 		return object{"applied": applied}, err
 	case "keys":
-		keys := [][]byte{}
-		for key, err := range bucket.Keys(ctx, string(a.Prefix)) {
-			if err != nil {
-				return nil, err
-			}
-			keys = append(keys, []byte(key))
-		}
-		return object{"keys": keys}, nil
+		keys, err := collect(bucket.Keys(ctx, string(a.Prefix)), func(key string) []byte { return []byte(key) })
+		return object{"keys": keys}, err
+	case "children":
+		children, err := collect(bucket.Children(string(a.Prefix)).All(ctx), func(row kindred.Row) object {
+			return object{"key": []byte(row.Key), "folder": row.IsFolder}
+		})
+		return object{"children": children}, err
 	case "delete":
 		return object{}, bucket.Delete(ctx, key)
 	case "update":
 		value, err := bucket.Update(ctx, key, func(items []string, _ bool) ([]string, error) { return append(items, a.Add), nil })
 		return object{"value": value}, err
 	case "list":
-		entries := []object{}
-		for entry, err := range bucket.List(ctx, string(a.Prefix)) {
-			if err != nil {
-				return nil, err
-			}
-			entries = append(entries, object{"key": []byte(entry.Key), "value": entry.Value})
+		bounds := request{Prefix: &a.Prefix, Start: &a.Start, End: &a.End, Limit: a.Limit, Reverse: a.Reverse, ResumeToken: a.ResumeToken}
+		opts, err := bounds.scanOptions()
+		if err != nil {
+			return nil, err
 		}
-		return object{"entries": entries}, nil
+		scan := bucket.Scan(opts...)
+		entries, err := collect(scan.All(ctx), entryOf)
+		return object{"entries": entries, "resumeToken": scan.ResumeToken()}, err
 	case "deletePrefix":
 		deleted, err := bucket.DeletePrefix(ctx, string(a.Prefix))
 		return object{"deleted": deleted}, err
@@ -121,11 +128,13 @@ func onKey[T any](ctx context.Context, bucket *kindred.Bucket[T], a typedArgumen
 	}
 	switch key := string(a.Key); a.Method {
 	case "get":
-		value, found, err := bucket.Get(ctx, key)
-		if !found {
-			return object{"value": nil}, err
-		}
-		return object{"value": value}, err
+		return valueOrNull(bucket.Get(ctx, key))
+	case "take":
+		return valueOrNull(bucket.Take(ctx, key))
+	case "getAndTouch":
+		return valueOrNull(bucket.GetAndTouch(ctx, key, kindred.WithTTL(milliseconds(*a.TTLMs))))
+	case "getAt":
+		return valueOrNull(bucket.GetAt(ctx, key, a.At.point()))
 	case "has":
 		found, err := bucket.Has(ctx, key)
 		return object{"found": found}, err
@@ -136,6 +145,24 @@ func onKey[T any](ctx context.Context, bucket *kindred.Bucket[T], a typedArgumen
 		return object{"applied": applied}, err
 	}
 	return nil, fmt.Errorf("%w: typed method %q", errUnimplemented, a.Method)
+}
+
+func scopedBucket[T any](client *kindred.Client, name string, ungrouped bool) *kindred.Bucket[T] {
+	if ungrouped {
+		return kindred.NewBucket[T](client, name).WithoutGroups()
+	}
+	return kindred.NewBucket[T](client, name)
+}
+
+func valueOrNull[T any](value T, found bool, err error) (object, error) {
+	if !found {
+		return object{"value": nil}, err
+	}
+	return object{"value": value}, err
+}
+
+func entryOf[T any](entry kindred.KeyValue[T]) object {
+	return object{"key": []byte(entry.Key), "value": entry.Value}
 }
 
 func (a typedArguments) keys() (keys []string) {
@@ -242,7 +269,7 @@ func onOrder(ctx context.Context, client *kindred.Client, a typedArguments) (any
 }
 
 func ensureBucket(ctx context.Context, client *kindred.Client, r *request) (_ any, err error) {
-	settings := kindred.BucketSettings{DefaultTTL: milliseconds(r.DefaultTTLMs)}
+	settings := kindred.BucketSettings{DefaultTTL: milliseconds(r.DefaultTTLMs), History: r.History, HistoryAge: milliseconds(r.HistoryMs)}
 	if r.ConflictPolicy != "" {
 		settings.ConflictPolicy, err = named(r.ConflictPolicy, kindred.PolicySiblings, kindred.PolicyLastWriteWins, kindred.PolicyLinearizable)
 		if err != nil {

@@ -73,7 +73,18 @@ type request struct {
 	PauseMs        integer `json:"pauseMs"`
 	ConflictPolicy string  `json:"conflictPolicy"`
 	DefaultTTLMs   integer `json:"defaultTtlMs"`
+	History        int     `json:"history"`
+	HistoryMs      integer `json:"historyMs"`
 	typed          typedArguments
+
+	Delimiter  *string `json:"delimiter"`
+	Ungrouped  bool    `json:"ungrouped"`
+	All        bool    `json:"all"`
+	At         *point  `json:"at"`
+	To         *point  `json:"to"`
+	DryRun     bool    `json:"dryRun"`
+	Mirror     string  `json:"mirror"`
+	ValueBytes int     `json:"valueBytes"`
 }
 
 // arguments holds the arguments of a single-key operation.
@@ -89,6 +100,10 @@ type arguments struct {
 	ExpireTimeMs *integer      `json:"expireTimeMs"`
 	KeepExpiry   bool          `json:"keepExpiry"`
 	Never        bool          `json:"never"`
+
+	ReturnPrevious bool `json:"returnPrevious"`
+	ReturnValue    bool `json:"returnValue"`
+	Purge          bool `json:"purge"`
 }
 
 type oneOf struct {
@@ -175,7 +190,7 @@ func unimplemented(message string) *failure {
 // failureOf converts an error to the runner's format.
 func failureOf(err error) *failure {
 	var conflict *kindred.ConflictError
-	if errors.As(err, &conflict) {
+	if e, ok := err.(*kindred.Error); (!ok || e.Outcome != kindred.OutcomeApplied) && errors.As(err, &conflict) {
 		f := &failure{
 			Code: "FAILED_PRECONDITION", Message: err.Error(), Kind: "conflict", Reason: "CONFLICT",
 			Outcome: "NOT_APPLIED", SafeToRetry: true, Failures: []replicaFailed{},
@@ -300,17 +315,27 @@ func dotOf(d kindred.Dot) object {
 }
 
 func writeResultOf(r *kindred.WriteResult) object {
-	return object{
+	o := object{
 		"context":      r.Context.String(),
 		"dot":          dotOf(r.Dot),
 		"versionsHeld": r.VersionsHeld,
 		"revision":     decimal(r.Revision),
 		"report":       writeReportOf(r.Report),
 	}
+	if r.Previous != nil {
+		o["previous"] = getResultOf(r.Previous)
+	}
+	if r.Existed != nil {
+		o["existed"] = *r.Existed
+	}
+	return o
 }
 
 func touchResultOf(r *kindred.TouchResult) object {
 	o := object{"applied": r.Applied, "context": r.Context.String()}
+	if r.Current != nil {
+		o["current"] = getResultOf(r.Current)
+	}
 	if r.Applied {
 		o["report"] = writeReportOf(r.Report)
 	}

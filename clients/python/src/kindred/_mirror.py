@@ -145,15 +145,18 @@ class BaseMirror(Generic[V]):
         while not (yield Sleep(_CHECK_INTERVAL_S)) and self._ended is None:
             self._tick(datetime.now(timezone.utc))
 
-    def _reload(self) -> None:
+    def _interrupt(self, *, reload: bool) -> bool:
+        """Marks the mirror as stale. Returns True if it needs a new copy, as an unfinished load does."""
         with self._step_lock:
-            self._loading = {}
+            if reload or self._loading is not None:
+                self._loading = {}
             self.stale_since = self.stale_since or datetime.now(timezone.utc)
+            return self._loading is not None
 
     def _apply(self, message: watch_pb2.WatchResponse, now: datetime) -> None:
         with self._step_lock:
             if message.gap:
-                self._reload()
+                self._interrupt(reload=True)
             states = {_wire.key_name(change.key): _detached(change.state) for change in message.changes}
             if self._loading is None:
                 self._step(
@@ -161,7 +164,8 @@ class BaseMirror(Generic[V]):
                         key: state
                         for key, state in states.items()
                         if key not in self._older or self._accepts(key, state, now)
-                    }
+                    },
+                    is_synced=True,
                 )
                 return
             self._loading.update(states)
@@ -242,7 +246,7 @@ def _detached(state: kv_pb2.GetResponse) -> kv_pb2.GetResponse:
 
 
 class _MirrorWatch(BaseWatch[None], Generic[V]):
-    """Passes its messages to the mirror. It never resumes, and ends if the mirror must reload."""
+    """Passes its messages to the mirror. It ends if the mirror must reload."""
 
     def __init__(self, mirror: BaseMirror[V], prefix: bytes, ungrouped: bool) -> None:
         typed = mirror._typed
@@ -257,20 +261,25 @@ class _MirrorWatch(BaseWatch[None], Generic[V]):
         self._over = False
 
     def _disconnected(self, error: KindredError) -> None:
-        self._mirror._reload()
+        self._interrupt(reload=False)
+
+    def _interrupt(self, *, reload: bool) -> None:
+        if self._mirror._interrupt(reload=reload):
+            self._request.resume_token = b""
 
     def _items_of(self, message: watch_pb2.WatchResponse) -> Iterable[None]:
         if not self._request.range.HasField("group"):
             self._grouped = next((change.key for change in message.changes if change.key.group), None)
         self._over = self._grouped is not None or any(change.replayed for change in message.changes)
         if self._over:
-            self._mirror._reload()
+            self._interrupt(reload=True)
         else:
             self._mirror._apply(message, datetime.now(timezone.utc))
         return ()
 
     def _used(self, message: watch_pb2.WatchResponse) -> None:
-        pass
+        if not self._over:
+            super()._used(message)
 
     def _conclude(self) -> Steps[None]:
         if self._grouped is not None:
