@@ -144,6 +144,19 @@ func visits(ctx context.Context, client *kindred.Client) error {
 	return nil
 }
 
+func undo(ctx context.Context, flags *kindred.Bucket[bool]) error {
+	mirror, err := flags.Mirror(ctx, "flags/") // ctx limits only the first load.
+	if err != nil {
+		return err
+	}
+	defer mirror.Close()
+	if enabled, found, err := mirror.Get("flags/checkout"); enabled || !found {
+		return err
+	}
+	_, err = flags.Revert(ctx, "flags/checkout") // Undoes the latest write.
+	return err
+}
+
 func main() {
 	ctx := context.Background()
 	client, err := kindred.FromEnv()
@@ -159,6 +172,12 @@ func main() {
 	brief, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	if err := orders(brief, client); !errors.Is(err, context.DeadlineExceeded) {
+		explain(err)
+	}
+	if _, err := client.EnsureBucket(ctx, "go-flags", kindred.BucketSettings{History: 20}); err != nil {
+		explain(err)
+	}
+	if err := undo(ctx, kindred.NewBucket[bool](client, "go-flags")); err != nil {
 		explain(err)
 	}
 	if err := errors.Join(profiles(ctx, client), visits(ctx, client), visit(ctx, client, "Ann"), read(ctx, client), lead(ctx, client, work), load(ctx, client, rows)); err != nil {
