@@ -107,10 +107,10 @@ function addListOptions(command: Command): Command {
 
 function addRangeOptions(command: Command): Command {
   addKeyOptions(command)
+    .option('--conflicts', 'include only keys that have siblings')
     .option('--prefix <prefix>', 'include only keys that start with this prefix')
     .option('--start <key>', 'first key of the range (inclusive)')
     .option('--end <key>', 'end of the range (exclusive)')
-    .option('--conflicts', 'include only keys that have siblings')
     .addOption(levelOption("consistency level of the read (default: the bucket's setting)", READ_LEVEL_NAMES))
     .addOption(replicasOption())
     .option('--resume <token>', 'continue from the resume token that the same command printed');
