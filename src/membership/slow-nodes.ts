@@ -145,6 +145,7 @@ export class SlowNodes implements Slowness {
       this.#stalled.add(peer);
       // A scan reads the page from another replica. If it needs this one, it asks again and then waits.
       background.timeOut('scanPartition');
+      background.timeOut('scanKeys');
     }
 
     const isUnresponsive = data.pace.takeSlowestProbeMs(nowMs) >= slowProbeMs * this.#tolerance;

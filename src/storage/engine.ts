@@ -31,6 +31,8 @@ export interface KeyRange {
   readonly reverse?: boolean;
   /** True if the caller needs only the keys, in which case the engine may return empty values. */
   readonly keysOnly?: boolean;
+  /** True if an entry costs the caller so little that the engine should deliver them in larger blocks. */
+  readonly isDense?: boolean;
 }
 
 /** Consecutive entries from one range of a multi-range read. */

@@ -58,17 +58,22 @@ const anyStep: fc.Arbitrary<Step> = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('forget' as const), at: replica }) },
 );
 
-/** If `retries` is true, writes carry request IDs that can repeat. */
-export function anyHistory(retries: boolean): fc.Arbitrary<History> {
+/** If `retries` is true, writes carry request IDs that can repeat. See `WriteRules` for `isUpgraded`. */
+export function anyHistory(retries: boolean, isUpgraded = false): fc.Arbitrary<History> {
   return fc
     .tuple(
       fc.constantFrom<ConflictPolicy>('siblings', 'last-write-wins'),
       fc.array(anyStep, { minLength: 4, maxLength: 24 }),
     )
-    .map(([policy, steps]) => played(policy, steps, retries));
+    .map(([policy, steps]) => played(policy, steps, retries, isUpgraded));
 }
 
-function played(policy: ConflictPolicy, steps: readonly Step[], retries: boolean): History {
+function played(
+  policy: ConflictPolicy,
+  steps: readonly Step[],
+  retries: boolean,
+  isUpgraded: boolean,
+): History {
   let epoch = 0;
   let time = 0;
   const held: (VersionedRecord | undefined)[] = [undefined, undefined, undefined];
@@ -95,7 +100,13 @@ function played(policy: ConflictPolicy, steps: readonly Step[], retries: boolean
           expiry: value === 1 ? { kind: 'at', micros: 50 } : { kind: 'keep' },
           requestId: retries && request > 0 ? new Uint8Array(16).fill(request) : undefined,
         };
-        const decision = decideWrite(local, intent, { bucket, own: own(step.at), nowMicros: time, tick });
+        const decision = decideWrite(local, intent, {
+          bucket,
+          own: own(step.at),
+          nowMicros: time,
+          tick,
+          isUpgraded,
+        });
         if (decision.kind === 'rejected') break;
         held[step.at] = decision.record;
         contexts[step.at] = decision.context;
@@ -115,6 +126,7 @@ function played(policy: ConflictPolicy, steps: readonly Step[], retries: boolean
           own: own(step.at),
           nowMicros: time,
           tick,
+          isUpgraded,
         });
         if (decision.kind === 'rejected') break;
         held[step.at] = decision.record;

@@ -6,7 +6,13 @@
  */
 
 import { ByteReader, ByteWriter, MalformedError, varintLength } from '../../core/binary.ts';
-import { decodeRecord, flagDeletion, flagExpiry, flagLastTouch } from '../../core/causality/record-codec.ts';
+import {
+  decodeRecord,
+  flagDeletion,
+  flagExpiry,
+  flagLastTouch,
+  hasState,
+} from '../../core/causality/record-codec.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import { isPlainContent } from '../../core/linearizable/key-content.ts';
 import {
@@ -34,9 +40,8 @@ export const otherEntry: IndexEntry = { kind: 'other', expiresAt: 0, stamp: 0 };
 const lastingValue: IndexEntry = { kind: 'value', expiresAt: 0, stamp: 0 };
 const dead: IndexEntry = { kind: 'dead', expiresAt: 0, stamp: 0 };
 
-/** These constants match the frozen formats in record-codec.ts. */
+/** The frozen format in record-codec.ts of a record without a CRDT, a compacted clock or a history. */
 const plainFormat = 1;
-const stateFormats: readonly (number | undefined)[] = [3, 4];
 
 /** The record must have passed its checksum. A record that can't be decoded is `other`. */
 export function indexEntryOf(record: Uint8Array): IndexEntry {
@@ -58,9 +63,8 @@ function linearizableEntry(record: Uint8Array): IndexEntry {
 function versionedEntry(record: Uint8Array): IndexEntry {
   if (isLastingValue(record)) return lastingValue;
   // A CRDT may be large, so it isn't decoded just to learn that it is one.
-  if (stateFormats.includes(record[0])) return otherEntry;
-  const { versions, state } = decodeRecord(record);
-  if (state !== undefined) return otherEntry;
+  if (hasState(record)) return otherEntry;
+  const { versions } = decodeRecord(record);
   // In a merge, the key's last touch can give its expiration time to another replica's version.
   const lastTouch = versions[0]?.lastTouch;
   if (versions.every(({ value }) => value === undefined)) return lastTouch === undefined ? dead : otherEntry;

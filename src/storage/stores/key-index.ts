@@ -158,7 +158,12 @@ export class KeyIndex {
    */
   async *blocks(range: RecordRange, expected: number): AsyncIterable<readonly IndexedKey[]> {
     const { engine, commit, crc32, env } = this.#deps;
-    const keys = { from: indexKeyOf(range.from), to: indexKeyOf(range.to), reverse: range.reverse === true };
+    const keys = {
+      from: indexKeyOf(range.from),
+      to: indexKeyOf(range.to),
+      reverse: range.reverse === true,
+      isDense: true,
+    };
     for await (const blocks of entryBlocks(engine, [keys], expected)) {
       if (commit.failure !== undefined) throw commit.failure;
       for (const { entries } of blocks)

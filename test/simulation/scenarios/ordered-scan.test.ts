@@ -150,6 +150,15 @@ test('reads each large value once on each replica, and reports its progress', as
   expect(new Set(fractions).size).toBeGreaterThan(3);
 });
 
+test.each(['n2', 'n3'])('a scan switches replicas quickly if %s freezes', async (frozen) => {
+  const cluster = await SimulatedCluster.start();
+  await putAll(cluster, ['a', 'b']);
+  cluster.node(frozen).process.suspend();
+  const startMs = cluster.nowMs;
+  expect(await list(cluster, 'n1')).toEqual(['a', 'b']);
+  expect(cluster.nowMs - startMs).toBeLessThan(500);
+});
+
 test('a scan continues in order across a membership change', async () => {
   const cluster = await SimulatedCluster.start();
   const keys = names(60).sort();

@@ -27,7 +27,8 @@ const database = openDatabase(workerData as DatabaseSettings);
 const recorder = new LogRecorder((workerData as DatabaseSettings).folder);
 const cursors = new Map<number, Cursor>();
 const turns = new Semaphore(1);
-const fields = new FieldWriter();
+/** The writers that no page is using. They are reused, because this thread rarely collects its garbage. */
+const spareWriters: FieldWriter[] = [];
 let batchBuffer: ArrayBufferLike = new ArrayBuffer(0);
 /** The most recent sync of the log that ran on the thread pool. */
 let syncing: Promise<void> | undefined;
@@ -161,45 +162,61 @@ async function nextPage(call: Call<'page'>): Promise<Page> {
     // The snapshot may contain a batch that isn't durable yet.
     await syncing;
   }
-  return await turns.run(async () => {
-    await yieldToEventLoop(timers);
-    if (writeFailure !== undefined) throw writeFailure;
-    const cursor = cursors.get(call.cursor);
-    if (cursor === undefined) throw new Error('the cursor is closed');
-    const page = runSlice(cursor, call);
-    if (page.isLast) release(call.cursor);
-    return page;
-  });
+  const page: PageInProgress = { fields: undefined, ranges: [] };
+  let outcome: SliceOutcome = 'out-of-time';
+  for (let slices = 0; outcome === 'out-of-time' && slices < call.slicesMax; slices++)
+    outcome = await turns.run(async () => {
+      await yieldToEventLoop(timers);
+      return runSlice(page, call);
+    });
+  const fields = page.fields as FieldWriter;
+  const packed = fields.copy().buffer;
+  fields.clear();
+  spareWriters.push(fields);
+  const { ranges } = page;
+  return {
+    fields: packed,
+    ranges: call.action === 'read' ? ranges : [],
+    count: ranges.length,
+    isLast: outcome === 'done',
+  };
 }
 
-function runSlice(cursor: Cursor, { action, entriesMax }: Call<'page'>): Page {
-  const ranges: number[] = [];
+interface PageInProgress {
+  fields: FieldWriter | undefined;
+  readonly ranges: number[];
+}
+
+type SliceOutcome = 'done' | 'full' | 'out-of-time';
+
+function runSlice(page: PageInProgress, { cursor: id, action, entriesMax }: Call<'page'>): SliceOutcome {
+  if (writeFailure !== undefined) throw writeFailure;
+  const cursor = cursors.get(id);
+  if (cursor === undefined) throw new Error('the cursor is closed');
+  page.fields ??= spareWriters.pop() ?? new FieldWriter();
+  const { fields, ranges } = page;
   const visit: EntryVisitor = ({ key, value = noValue }, at) => {
     if (action === 'verify') fields.clear();
     fields.add(key);
     fields.add(action === 'remove' ? undefined : value);
     ranges.push(at);
   };
-  fields.clear();
+  const isFull = (): boolean => ranges.length >= entriesMax || fields.length >= pageBytesMax;
   let endMs: number | undefined;
-  while (!cursor.isDone && ranges.length < entriesMax && fields.length < pageBytesMax) {
+  while (!cursor.isDone && !isFull()) {
     cursor.step(visit);
     const nowMs = clock.monotonicMs();
     // The first step doesn't count. Otherwise, a slice on a slow disk would end right after its seek.
     endMs ??= nowMs + sliceMs;
     if (nowMs > endMs) break;
   }
-  const count = ranges.length;
   if (action === 'remove') {
     commit(fields.buffer, fields.length);
     fields.clear();
   }
-  return {
-    fields: fields.copy().buffer,
-    ranges: action === 'read' ? ranges : [],
-    count,
-    isLast: cursor.isDone,
-  };
+  if (!cursor.isDone) return isFull() ? 'full' : 'out-of-time';
+  release(id);
+  return 'done';
 }
 
 function rangesOf({ bounds, reverse, keysOnly }: CursorStart): readonly KeyRange[] {

@@ -47,6 +47,8 @@ export type ThreadCall =
       readonly start: CursorStart | undefined;
       readonly action: CursorAction;
       readonly entriesMax: number;
+      /** The number of time slices that the page may take. */
+      readonly slicesMax: number;
     }
   | { readonly kind: 'release'; readonly cursor: number }
   /** The thread sets `outcome` to 1 on success, and to 2 on failure. */
@@ -66,6 +68,8 @@ export interface ThreadReply {
 /** A source file in a checkout, or a bundle entry point in the published package. */
 const program = new URL(`rocksdb-worker${extname(import.meta.url)}`, import.meta.url);
 const pageEntriesMax = 1_024;
+/** A message between the threads costs as much as a slice's worth of tiny entries. */
+const denseSlicesMax = 8;
 /** The main thread can't handle signals or timers while it waits. */
 const reopenMsMax = 30_000;
 
@@ -123,13 +127,21 @@ export class StorageThread {
     expected: number = pageEntriesMax,
   ): AsyncGenerator<Page, void> {
     const { limit = Number.POSITIVE_INFINITY, reverse = false, keysOnly = false } = ranges[0] ?? {};
+    const slicesMax = ranges[0]?.isDense === true ? denseSlicesMax : 1;
     const cursor = ++this.#lastId;
     let start: CursorStart | undefined = { bounds: packBounds(ranges), reverse, keysOnly };
     let isDone = false;
     try {
       for (let count = 0; count < limit && !isDone; start = undefined) {
         const entriesMax = Math.min(Math.max(1, expected, count), limit - count, pageEntriesMax);
-        const page = (await this.#call({ kind: 'page', cursor, start, action, entriesMax })) as Page;
+        const page = (await this.#call({
+          kind: 'page',
+          cursor,
+          start,
+          action,
+          entriesMax,
+          slicesMax,
+        })) as Page;
         count += page.count;
         isDone = page.isLast;
         yield page;

@@ -1063,8 +1063,8 @@ export interface ScanRequest {
     | undefined;
   /**
    * The `ScanResponse.resume_token` to resume from, at most 2 KiB. The token must come from a scan with the same range,
-   * content and direction. Otherwise, the call fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty, which
-   * starts the scan from the beginning.
+   * content, delimiter and direction. Otherwise, the call fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default:
+   * empty, which starts the scan from the beginning.
    */
   resumeToken: Uint8Array;
   /** The maximum number of rows to return, which are the first ones in the scan's order. Default: 0, which means no limit. */
@@ -1104,8 +1104,8 @@ export const ScanRequest_Content = {
   CONTENT_COUNT: 3,
   /**
    * CONTENT_GROUPS - Returns one row for each key group that contains a value. `Key.group_key` is empty in these rows, and the groups
-   * are returned in no particular order. The scan skips from one group to the next instead of reading every key.
-   * `range` must specify only the bucket.
+   * are sorted by their length and then by their bytes. The scan skips from one group to the next instead of reading
+   * every key. `range` must specify only the bucket.
    */
   CONTENT_GROUPS: 4,
   UNRECOGNIZED: -1,
@@ -1211,7 +1211,10 @@ export interface ScanRow {
 
 /** The progress of a scan. */
 export interface ScanProgress {
-  /** The fraction of the bucket that has been scanned, from 0 to 1. */
+  /**
+   * An estimate of the fraction of the range that has been scanned, from 0 to 1. It assumes that the keys are spread
+   * evenly between the first and the last one. It stays 0 until the end if the node has no estimate.
+   */
   fraction: number;
   /** The number of keys found so far. This field is set even if the scan uses `CONTENT_COUNT`. */
   rows: number;
