@@ -361,7 +361,7 @@ test('a call that ends while it waits is not applied, and is never sent', async 
   const late = failureOf(rig.client.put('b', 'late', 'v', { timeoutMs: 50 }));
   const { timeoutMs, expire } = manualTimeout();
   const nearlyLate = failureOf(rig.client.put('b', 'nearly late', 'v', { timeoutMs }));
-  const patient = rig.client.put('b', 'patient', 'v');
+  const patient = rig.client.put('b', 'patient', 'v', { timeoutMs: 2_000_000 });
   expect(await late).toMatchObject({ code: 'DEADLINE_EXCEEDED', outcome: 'NOT_APPLIED' });
   stop.abort();
   expect(await canceled).toMatchObject({ code: 'CANCELLED', outcome: 'NOT_APPLIED' });

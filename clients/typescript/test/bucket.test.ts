@@ -146,7 +146,7 @@ describe('a typed bucket', () => {
       outcome: 'NOT_APPLIED',
     });
     await expect(bucket.deletePrefix('')).rejects.toThrow('{ all: true }');
-    expect(await bucket.deletePrefix('', { all: true })).toBe(1);
+    expect(await bucket.deletePrefix('', { all: true, ungrouped: true })).toBe(1);
     expect(await client.bucket('doomed/group').deletePrefix('', { all: true })).toBe(1);
   });
 
@@ -160,8 +160,11 @@ describe('a typed bucket', () => {
       else if (event.kind === 'change' && event.value === undefined) break;
       else await bucket.delete('watched/1');
     }
-    expect(events.slice(0, 2)).toEqual([{ kind: 'synced' }, { kind: 'change', key: 'watched/1', value: 7 }]);
-    expect(events.at(-1)).toEqual({ kind: 'change', key: 'watched/1', value: undefined });
+    expect(events.slice(0, 2)).toEqual([
+      { kind: 'synced' },
+      { kind: 'change', key: 'watched/1', value: 7, replayed: false },
+    ]);
+    expect(events.at(-1)).toEqual({ kind: 'change', key: 'watched/1', value: undefined, replayed: false });
     expect(watch.resumeToken).not.toBe('');
     await bucket.put('watched/2', 8);
     const current = bucket.watchKey('watched/2', { includeCurrent: true })[Symbol.asyncIterator]();

@@ -214,6 +214,30 @@ describe('a watch', () => {
     expect(requests[0]).toMatchObject({ target: { $case: 'key' }, includeCurrent: true });
   });
 
+  test('has a timeout only until it has started, and reports each disconnection once', async () => {
+    const clock = stopClock();
+    let calls = 0;
+    const watch = async function* (_: WatchRequest, context: CallContext): AsyncGenerator<WatchResponse> {
+      clock.advance(200_000);
+      if ([2, 6].includes(++calls)) yield WatchResponse.fromPartial({ synced: true });
+      reject(context, Status.UNAVAILABLE, 'draining', draining);
+    };
+    const client = clientOf([await node({ watch })]);
+    const unstarted = client.watch('b', { timeoutMs: 200_000 })[Symbol.asyncIterator]();
+    calls = -2;
+    expect(await failureOf(unstarted.next())).toMatchObject({ reason: 'NODE_DRAINING' });
+    calls = 1;
+    const reported: unknown[] = [];
+    const changes = client.bucket('b').watch('', {
+      onConnectionChange: (error) => reported.push([error?.reason, changes.disconnectedSince !== undefined]),
+    });
+    for await (const _ of changes) if (calls === 6) break;
+    expect(reported).toEqual([
+      ['NODE_DRAINING', true],
+      [undefined, false],
+    ]);
+  });
+
   test('ends with its signal, and with its client', async () => {
     const stop = new AbortController();
     const watch = async function* (): AsyncGenerator<WatchResponse> {

@@ -1,5 +1,5 @@
-import { describe, expect, test, vi } from 'vitest';
-import type { GetRequest } from '../src/gen/kindred/v1/kv.ts';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { type GetRequest, GetResponse_State } from '../src/gen/kindred/v1/kv.ts';
 import { ConflictMode } from '../src/gen/kindred/v1/types.ts';
 import {
   ConflictError,
@@ -55,6 +55,28 @@ describe('an update', () => {
     expect((await update(key, () => 'one')).value?.text()).toBe('one');
     expect((await update(key, (current) => `${current?.text()} two`)).value?.text()).toBe('one two');
     expect(key.texts).toEqual(['one two']);
+  });
+
+  test.for(['before', 'during'])('starts over if the value expires %s the write', async (when) => {
+    vi.useFakeTimers({ toFake: ['Date'], now: 0 });
+    onTestFinished(() => void vi.useRealTimers());
+    const old = found('old');
+    for (const version of old.versions) version.expireTime = { seconds: 1, nanos: 0 };
+    const absent = { ...old, state: GetResponse_State.STATE_ABSENT, versions: [] };
+    const written: string[] = [];
+    const expiring = await node({
+      get: () => (Date.now() < 1000 ? old : absent),
+      put: ({ value }) => {
+        vi.setSystemTime(1000);
+        written.push(Buffer.from(value?.data ?? []).toString());
+        return stored();
+      },
+    });
+    await clientOf([expiring]).update('b', 'k', (current) => {
+      if (when === 'before') vi.setSystemTime(1000);
+      return `${current?.text() ?? ''}+`;
+    });
+    expect(written).toEqual(when === 'before' ? ['+'] : ['old+', '+']);
   });
 
   test('deletes the key or leaves it unchanged', async () => {

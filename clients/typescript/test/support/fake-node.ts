@@ -6,6 +6,13 @@ import { WanLink } from '../../../../src/dev/wan-link.ts';
 import { ScriptedServer } from '../../../../test/support/grpc/scripted-server.ts';
 import { freePortBase } from '../../../../tools/free-ports.ts';
 import {
+  type GetHistoryRequest,
+  type GetHistoryResponse,
+  HistoryServiceDefinition,
+  type RevertRangeRequest,
+  type RevertRangeResponse,
+} from '../../src/gen/kindred/v1/history.ts';
+import {
   type BatchGetRequest,
   type BatchGetResponse,
   type BatchWriteRequest,
@@ -44,6 +51,7 @@ import {
 const services = [
   KeyValueServiceDefinition,
   WatchServiceDefinition,
+  HistoryServiceDefinition,
   OperationServiceDefinition,
   TopologyServiceDefinition,
 ];
@@ -69,6 +77,11 @@ export interface Behavior {
   ) => AsyncIterable<PipelineResponse>;
   readonly scan?: (request: ScanRequest, context: CallContext) => AsyncIterable<ScanResponse>;
   readonly watch?: (request: WatchRequest, context: CallContext) => AsyncIterable<WatchResponse>;
+  readonly getHistory?: (request: GetHistoryRequest) => GetHistoryResponse;
+  readonly revertRange?: (
+    request: RevertRangeRequest,
+    context: CallContext,
+  ) => AsyncIterable<RevertRangeResponse>;
   readonly startDelete?: () => Promise<StartDeleteResponse>;
   readonly getTopology?: () => Promise<GetTopologyResponse>;
   readonly getPlacement?: () => Promise<GetPlacementResponse>;
