@@ -134,15 +134,11 @@ function planned(map: ClusterMap, request: ChangeRequest, hash: Hash64): Plan {
     ...shardNotes(map, members, request),
     ...growthNotes(map, next),
   ];
-  if (regional !== undefined) {
-    const moves = movesTo(map, members, replicationPairs(present, next), hash);
-    const notes = [...regional.notes, ...losses, ...(moves.copies === 0 ? ['no data will move'] : [])];
-    return { kind: 'planned', ...regional, moves, notes };
-  }
-  const movesOf = (replication: number): PlannedMoves =>
-    movesTo(map, members, [[{ replication }, { replication }]], hash);
+  const moves = movesTo(map, members, replicationPairs(present, next), hash);
+  const stays = moves.copies === 0 ? ['no data will move'] : [];
+  if (regional !== undefined)
+    return { kind: 'planned', ...regional, moves, notes: [...regional.notes, ...losses, ...stays] };
   const replication = usualCopies(map, next);
-  const moves = movesTo(map, members, [[{ replication: map.replication }, { replication }]], hash);
   const isThin = replication < 3 && count > replication;
   const notes = [
     ...(isThin
@@ -150,7 +146,7 @@ function planned(map: ClusterMap, request: ChangeRequest, hash: Hash64): Plan {
       : []),
     ...lowered.map(({ name }) => `the replication factor of bucket ${name} will be lowered to ${count}`),
     ...losses,
-    ...(moves.copies === 0 ? [otherMovesNote(map, next, movesOf)] : []),
+    ...stays,
   ];
   return { kind: 'planned', present, next, moves, notes };
 }
@@ -351,22 +347,6 @@ function lossNotes(map: ClusterMap, { lost = [] }: ChangeRequest, hash: Hash64):
     );
   }
   return notes;
-}
-
-/**
- * Describes which other buckets move data. It is called when the plan moves no keys that have the default
- * replication factor.
- */
-function otherMovesNote(
-  map: ClusterMap,
-  { buckets }: Arrangement,
-  movesOf: (replication: number) => PlannedMoves,
-): string {
-  const others = [...new Set(buckets.map(({ replication }) => replication))].filter(
-    (replication) => replication !== map.replication && movesOf(replication).copies > 0,
-  );
-  if (others.length === 0) return 'no data will move';
-  return `only keys in buckets with ${others.map(copiesText).join(' or ')} will move`;
 }
 
 function copiesText(copies: number): string {

@@ -6,10 +6,7 @@ import { Placement } from '../../core/layout/placement.ts';
 import { type Replication, replicationText } from '../../core/layout/regions.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
 
-/**
- * The data that a change moves. In a cluster without regions, the counts describe buckets with the default
- * replication factor. In a cluster with regions, they are summed over all distinct placements.
- */
+/** The data that a change moves. The counts are summed over the distinct placements of the buckets. */
 export interface PlannedMoves {
   /** The number of partition copies that move to another node. */
   readonly copies: number;
