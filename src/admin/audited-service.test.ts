@@ -28,11 +28,12 @@ test('the audit log names the node or machine that a call was addressed to', asy
 });
 
 test.each([
-  ['state', 'failed'],
-  ['unreachable', 'unknown'],
-] as const)('a change that is rejected with the cause %s is logged as %s', async (cause, outcome) => {
+  [{ cause: 'state' }, 'failed'],
+  [{ cause: 'unreachable' }, 'failed'],
+  [{ cause: 'unreachable', mayFollow: true }, 'unknown'],
+] as const)('a change that is rejected with %o is logged as %s', async (rejection, outcome) => {
   const events: AuditEvent[] = [];
-  const error = new OperationError({ kind: 'change-rejected', cause, problem: '' });
+  const error = new OperationError({ kind: 'change-rejected', ...rejection, problem: '' });
   const operations = partial<Service>({
     definition: OperationServiceDefinition,
     handlers: { startRepair: () => Promise.reject(error) },

@@ -45,7 +45,7 @@ export function audited(service: Service, audit: Pick<AuditLog, 'record'> | unde
 function mayTakeEffect(error: unknown): boolean {
   if (!(error instanceof OperationError)) return false;
   const { failure } = error;
-  if (failure.kind === 'change-rejected') return failure.cause === 'unreachable';
+  if (failure.kind === 'change-rejected') return failure.mayFollow === true;
   return 'outcome' in failure && failure.outcome === 'unknown';
 }
 

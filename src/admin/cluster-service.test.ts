@@ -105,21 +105,19 @@ test('AbortChange forwards the list of lost joining nodes', async () => {
 });
 
 test.each([
-  ['request', 3, 3, WriteOutcome.WRITE_OUTCOME_NOT_APPLIED],
-  ['state', 9, 9, WriteOutcome.WRITE_OUTCOME_NOT_APPLIED],
-  ['unreachable', 14, 10, WriteOutcome.WRITE_OUTCOME_UNKNOWN],
-] as const)(
-  'maps the rejection cause %s to its own status code',
-  async (cause, planCode, applyCode, outcome) => {
-    const rejection: Rejection = { kind: 'rejected', cause, reason: 'n9 is no member: do something else' };
-    administration.rejection = rejection;
-    const planned = await failureOf((options: CallOptions) => client.planChange({ add: ['n9'] }, options));
-    expect([planned.code, planned.details]).toEqual([planCode, rejection.reason]);
-    const applied = await failureOf((options: CallOptions) => client.applyChange({ planId: 'x' }, options));
-    expect([applied.code, applied.details]).toEqual([applyCode, rejection.reason]);
-    expect(applied.detail?.writeOutcome).toBe(outcome);
-  },
-);
+  [{ cause: 'request' }, 3, 3, WriteOutcome.WRITE_OUTCOME_NOT_APPLIED],
+  [{ cause: 'state' }, 9, 9, WriteOutcome.WRITE_OUTCOME_NOT_APPLIED],
+  [{ cause: 'unreachable' }, 14, 14, WriteOutcome.WRITE_OUTCOME_NOT_APPLIED],
+  [{ cause: 'unreachable', mayFollow: true }, 14, 10, WriteOutcome.WRITE_OUTCOME_UNKNOWN],
+] as const)('maps the rejection %o to its own status code', async (why, planCode, applyCode, outcome) => {
+  const rejection: Rejection = { kind: 'rejected', ...why, reason: 'n9 is no member: do something else' };
+  administration.rejection = rejection;
+  const planned = await failureOf((options: CallOptions) => client.planChange({ add: ['n9'] }, options));
+  expect([planned.code, planned.details]).toEqual([planCode, rejection.reason]);
+  const applied = await failureOf((options: CallOptions) => client.applyChange({ planId: 'x' }, options));
+  expect([applied.code, applied.details]).toEqual([applyCode, rejection.reason]);
+  expect(applied.detail?.writeOutcome).toBe(outcome);
+});
 
 test('ApplyChange requires a plan ID', async () => {
   const failure = await failureOf((options: CallOptions) => client.applyChange({}, options));

@@ -168,6 +168,8 @@ export type Failure =
       readonly kind: 'change-rejected';
       readonly cause: 'request' | 'state' | 'unreachable';
       readonly problem: string;
+      /** Set if the change may still take effect. */
+      readonly mayFollow?: true;
     }
   /** The client canceled, or its deadline passed before the operation started. */
   | { readonly kind: 'expired'; readonly outcome: WriteOutcome };

@@ -258,13 +258,14 @@ const statuses: {
       ErrorReason.ERROR_REASON_OPERATION_RUNNING,
       `${failure.problem}. Wait for it to finish, or cancel it`,
     ),
-  'change-rejected': ({ cause, problem }, operation) => {
+  'change-rejected': ({ cause, problem, mayFollow }, operation) => {
     if (cause === 'request') {
       return notApplied(status.INVALID_ARGUMENT, ErrorReason.ERROR_REASON_INVALID_REQUEST, problem);
     }
     const reason = ErrorReason.ERROR_REASON_UNSPECIFIED;
     if (cause === 'state') return notApplied(status.FAILED_PRECONDITION, reason, problem);
-    if (operation.kind === 'read') return notApplied(status.UNAVAILABLE, reason, problem);
+    if (operation.kind === 'read' || mayFollow !== true)
+      return notApplied(status.UNAVAILABLE, reason, problem);
     return { code: status.ABORTED, reason, outcome: 'unknown', message: problem };
   },
   expired: (failure, operation) => ({

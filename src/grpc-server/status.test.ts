@@ -92,6 +92,7 @@ const failures: { readonly [K in Failure['kind']]: readonly (Failure & { readonl
     { kind: 'change-rejected', cause: 'request', problem },
     { kind: 'change-rejected', cause: 'state', problem },
     { kind: 'change-rejected', cause: 'unreachable', problem },
+    { kind: 'change-rejected', cause: 'unreachable', problem, mayFollow: true },
   ],
 };
 
@@ -135,7 +136,7 @@ test('every failure of an automatically retried write has an unknown outcome', (
       const retry: Attempt = { ...write, encodeContext, hasRequestId, isRetry: true };
       const item = itemStatusOf(failure, retry);
       expect([status.ABORTED, status.DEADLINE_EXCEEDED], failure.kind).toContain(item.code);
-      if (failure.kind === 'change-rejected' && failure.cause === 'unreachable') {
+      if (failure.kind === 'change-rejected' && failure.mayFollow) {
         // This failure carries its own advice, because rewriting a key doesn't apply.
         expect(item.message).toBe(problem);
       } else if (failure.kind === 'retried-without-id')

@@ -14,6 +14,11 @@ export async function accepted<Response extends { readonly kind: string }>(
     throw new OperationError({ kind: 'storage-failed', outcome: 'unknown', problem: error.message });
   }
   if (response.kind !== 'rejected') return response as Response;
-  const { cause, reason } = response as Rejection;
-  throw new OperationError({ kind: 'change-rejected', cause, problem: reason });
+  const { cause, reason, mayFollow } = response as Rejection;
+  throw new OperationError({
+    kind: 'change-rejected',
+    cause,
+    problem: reason,
+    ...(mayFollow && { mayFollow }),
+  });
 }

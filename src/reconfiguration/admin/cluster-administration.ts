@@ -331,9 +331,10 @@ export class ClusterAdministration {
       outcome = await this.#decide(changed.map);
       if (outcome.kind === 'rejected' && outcome.mayFollow === true) open = outcome;
       // Retry only if a different map was chosen.
-      if (outcome.kind === 'decided' || this.#deps.layout.map === map) return outcome;
+      if (outcome.kind === 'decided') return outcome;
+      if (this.#deps.layout.map === map) break;
     }
-    return outcome ?? rejected('unreachable', 'other changes were decided first; try again');
+    return open ?? outcome ?? rejected('unreachable', 'other changes were decided first; try again');
   }
 
   /** Waits until every available member has the map. Another request may still be distributing it. */

@@ -66,10 +66,11 @@ export async function recoverCluster(
   if (outcome.kind === 'decided')
     return rejected('state', 'another change was decided first; check the status');
   const then = outcome.mayFollow ? 'It may still take effect' : 'Nothing has changed';
-  return rejected(
+  const rejection = rejected(
     'unreachable',
     `the cluster was not recovered because ${outcome.reason}. ${then}; try again`,
   );
+  return outcome.mayFollow ? { ...rejection, mayFollow: true } : rejection;
 }
 
 /**
