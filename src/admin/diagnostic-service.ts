@@ -10,6 +10,7 @@ import { stateAt } from '../core/crdt/typed-state.ts';
 import { grouped, invalid, OperationError } from '../core/failure.ts';
 import { withoutPurged } from '../core/history/purged-values.ts';
 import type { NodeId } from '../core/identity.ts';
+import type { Bucket } from '../core/layout/bucket.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import { splitRecordKey } from '../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
@@ -92,7 +93,7 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
             ),
           })),
           merged: merged === undefined ? [] : versionsOf(withoutPurged(merged, records), nowMicros, shown),
-          explanation: explain(views, merged, nowMicros),
+          explanation: explain(views, merged, nowMicros, bucket),
         };
       },
       async measureDivergence(
@@ -205,6 +206,7 @@ export function explain(
   views: readonly ReplicaView[],
   merged: VersionedRecord | undefined,
   nowMicros: number,
+  bucket: Pick<Bucket, 'name' | 'conflictPolicy'>,
 ): string {
   const silent = views.filter(({ response }) => response.kind === 'unreachable').map(({ node }) => node);
   const corrupt = views.filter(({ response }) => response.kind === 'corrupt').map(({ node }) => node);
@@ -213,8 +215,13 @@ export function explain(
     .map(({ node }) => node);
   const sentences = [stateSentence(merged, nowMicros, silent.length === views.length)];
   if (behind.length > 0) {
+    // A weaker read may not ask the stale replica, and a linearizable read asks only the leader.
+    const remedy =
+      bucket.conflictPolicy === 'linearizable' || silent.length > 0
+        ? `run "kindred repair ${bucket.name}"`
+        : 'read it at ALL';
     sentences.push(
-      `${list(behind)} ${behind.length === 1 ? 'is' : 'are'} out of date; read the key at QUORUM to trigger a repair.`,
+      `${list(behind)} ${behind.length === 1 ? 'is' : 'are'} out of date. To repair the key, ${remedy}.`,
     );
   } else if (merged !== undefined && silent.length + corrupt.length === 0) {
     sentences.push(views.length === 1 ? 'It has one replica.' : `All ${views.length} replicas agree.`);

@@ -286,7 +286,7 @@ test.each([
   [[record(version(1, 'expired'))], 'The key has expired. It has one replica.'],
   [
     [record(version(1, 'live')), 'absent', 'unreachable'],
-    'The key holds one version. n2 is out of date; read the key at QUORUM to trigger a repair. n3 did not respond.',
+    'The key holds one version. n2 is out of date. To repair the key, run "kindred repair b". n3 did not respond.',
   ],
   [
     [record(version(1, 'live'), version(2, 'deleted')), 'corrupt'],
@@ -296,5 +296,5 @@ test.each([
 ] as const)('explanation %#', (responses, sentence) => {
   const views = responses.map((response, index) => view(`n${index + 1}`, response));
   const merged = responses.find((response) => typeof response === 'object');
-  expect(explain(views, merged, now)).toBe(sentence);
+  expect(explain(views, merged, now, { name: 'b', conflictPolicy: 'siblings' })).toBe(sentence);
 });

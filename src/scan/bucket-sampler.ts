@@ -41,6 +41,8 @@ export class BucketSampler implements BackgroundService {
   #usage: BucketUsage = { isCounting: false, samples: [] };
   #staleAtMs = Number.NEGATIVE_INFINITY;
   #askedAtMs = 0;
+  /** A later cluster map may have deleted a bucket, or moved its partitions. */
+  #sampledVersion = 0;
 
   constructor(dependencies: BucketSamplerDependencies) {
     this.#deps = dependencies;
@@ -54,8 +56,8 @@ export class BucketSampler implements BackgroundService {
   /** Returns the samples that have been taken so far. Starts over if they are stale. */
   read(): BucketUsage {
     this.#askedAtMs = this.#deps.env.clock.monotonicMs();
-    if (!this.#usage.isCounting && this.#askedAtMs >= this.#staleAtMs)
-      void this.#tasks.run((signal) => this.#sampleAll(signal));
+    const isStale = this.#askedAtMs >= this.#staleAtMs || this.#sampledVersion !== this.#deps.layout.version;
+    if (!this.#usage.isCounting && isStale) void this.#tasks.run((signal) => this.#sampleAll(signal));
     return this.#usage;
   }
 
@@ -63,6 +65,7 @@ export class BucketSampler implements BackgroundService {
     const { env, layout, throttle, storeState } = this.#deps;
     const samples: BucketSample[] = [];
     this.#usage = { isCounting: true, samples };
+    this.#sampledVersion = layout.version;
     let isAbandoned = false;
     try {
       for (const bucket of [...layout.classes.keys()]) {
