@@ -55,7 +55,7 @@ export class DevActions {
           throw new UsageError(
             `there is no region ${escapeControls(region)}: the regions are ${regions.names.join(', ') || 'unnamed'}`,
           );
-        timeline.action('add', region === undefined ? 'You added a node' : `You added a node to ${region}`);
+        timeline.action('add', `You asked to add a node${region === undefined ? '' : ` to ${region}`}`);
         this.#change(memberChanges.add(region));
         return {};
       }
@@ -109,7 +109,7 @@ export class DevActions {
     switch (kind) {
       case 'remove':
       case 'replace':
-        record(`${kind}d`);
+        record(`asked to ${kind}`);
         return this.#change(memberChanges[kind](node));
       case 'start':
         if (state === 'paused')

@@ -3,6 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
   ChangeStep,
+  ClusterChange_State,
   type ClusterMember,
   ClusterServiceDefinition,
   MemberState,
@@ -71,6 +72,7 @@ export class MemberChanges {
     while (!giveUp.aborted) {
       if (cluster.state(id) === 'stopped') {
         cluster.remove(id);
+        timeline.add('error', `${id} exited before it could be added`, { node: id });
         return undefined;
       }
       const { members } = await client.withClient(askClusterStatus);
@@ -128,7 +130,10 @@ export class MemberChanges {
         percent: (ownedFraction * 100).toFixed(0),
       }));
       const texts = shares.map(({ id, percent }) => `${id} ${percent}%`);
-      timeline.add('rebalanced', `The membership change has ended. Share of the keys: ${texts.join(', ')}`);
+      if (status.change?.state === ClusterChange_State.STATE_ABORTED)
+        timeline.add('error', 'The membership change was rolled back');
+      else
+        timeline.add('rebalanced', `The membership change has ended. Share of the keys: ${texts.join(', ')}`);
       say(shares.map(({ id, percent }) => `${id} holds ${percent} % of the keys`).join(', '));
     });
   }

@@ -8,6 +8,7 @@ import { NodeState } from '../../gen/kindred/v1/topology.ts';
 import { CallFailure } from '../../toolkit/client/failure.ts';
 import type { SessionContext } from '../session-context.ts';
 import type { Conflicts } from './conflicts.ts';
+import type { MapFollower } from './map-follower.ts';
 import type { NodeClients } from './node-clients.ts';
 import type { PeerState, PlaygroundNode } from './playground-state.ts';
 import type { RegionLags } from './region-lags.ts';
@@ -18,6 +19,7 @@ interface MonitorParts extends SessionContext {
   readonly lags: RegionLags;
   readonly clients: NodeClients;
   readonly conflicts: Conflicts;
+  readonly map: MapFollower;
 }
 
 /** What one process has reported. */
@@ -47,31 +49,39 @@ export class ClusterMonitor {
   }
 
   get nodes(): PlaygroundNode[] {
-    const { cluster, cuts, regions } = this.#parts;
-    return cluster.ids.map((id) => {
+    const { cluster, cuts, regions, map } = this.#parts;
+    const ids = [...cluster.ids, ...map.external.map(({ id }) => id)];
+    const own = cluster.ids.map((id): PlaygroundNode => {
       const process = cluster.state(id);
       const node = {
         id,
         process,
+        isExternal: false,
         hasSlowDisk: cluster.hasSlowDisk(id),
         region: regions.of(id),
         cutFrom: cluster.ids.filter((other) => cuts.isCut(id, other)),
       };
       if (process === 'stopped' || process === 'paused') return { ...node, peers: [] };
       const { peers, sample } = this.#reportedBy(id);
-      const known = [...peers].filter(([peer]) => cluster.ids.includes(peer));
+      const known = [...peers].filter(([peer]) => ids.includes(peer));
       return {
         ...node,
         peers: known.map(([peer, state]) => ({ id: peer, state, hints: hintsFor(peer, sample) })),
       };
     });
+    const external = map.external.map(({ id, region }): PlaygroundNode => {
+      const isUp = own.some(({ peers }) => peers.some((peer) => peer.id === id && peer.state === 'up'));
+      const process = isUp ? 'ready' : 'stopped';
+      return { id, process, isExternal: true, hasSlowDisk: false, region, cutFrom: [], peers: [] };
+    });
+    return [...own, ...external];
   }
 
   /** Reads a line of a node's log. `membership/liveness/liveness-log.ts` writes the lines that matter. */
   line(id: string, line: string): void {
     if (!this.#logsLiveness) return;
-    const [, peer, state] = /"msg":"(n\d+) is (up|suspect|failed): /.exec(line) ?? [];
-    if (peer === undefined) return;
+    const [, peer, state] = /"msg":"([\w.-]+) is (up|suspect|failed): /.exec(line) ?? [];
+    if (peer === undefined || (state !== 'up' && this.#parts.map.isArriving(peer))) return;
     const reported = this.#reportedBy(id);
     reported.loggedMs = performance.now();
     reported.peers.set(peer, state as PeerState);
@@ -117,9 +127,12 @@ export class ClusterMonitor {
     const { cluster, clients } = this.#parts;
     const askedMs = performance.now();
     const asked = new Map(cluster.ids.map((id) => [id, this.#reportedBy(id)]));
-    const { members } = await clients.at(node, 'read', ({ call }) =>
-      call(DiagnosticServiceDefinition, 'getClusterHealth', { nodeIds: [] }),
-    );
+    const [{ members }] = await Promise.all([
+      clients.at(node, 'read', ({ call }) =>
+        call(DiagnosticServiceDefinition, 'getClusterHealth', { nodeIds: [] }),
+      ),
+      this.#parts.map.poll(node),
+    ]);
     this.problem = undefined;
     for (const sample of members) {
       const reported = asked.get(sample.nodeId);
@@ -137,6 +150,7 @@ export class ClusterMonitor {
   #readPeers({ peers }: Reported, sample: MemberHealth): void {
     for (const { nodeId: peer, state: wireState } of sample.peers) {
       const state = peerStates.get(wireState) ?? 'failed';
+      if (state !== 'up' && this.#parts.map.isArriving(peer)) continue;
       if (!this.#logsLiveness && (peers.get(peer) ?? state) !== state)
         this.#parts.timeline.peerChanged(sample.nodeId, peer, state);
       peers.set(peer, state);

@@ -14,6 +14,8 @@ import type { Timeline } from './timeline.ts';
  */
 const checksMax = 600;
 const keysMax = 10;
+/** Even one node of 50 is a replica for one of this many random keys. */
+const attemptsMax = 500;
 
 export class Conflicts {
   readonly #clients: NodeClients;
@@ -35,7 +37,7 @@ export class Conflicts {
     const second = other?.[0] ?? largest[1];
     if (first === undefined || second === undefined)
       throw new UsageError('a conflict needs two running nodes. Start or add a node first');
-    const key = `playground/cart-${randomBytes(3).toString('hex')}`;
+    const key = await this.#newKey(first, other === undefined ? [] : [largest, other]);
     // During a cut, one side can't reach a quorum. If the cut is between regions, each side can still reach a
     // local quorum.
     const duringCut = this.#cuts.isCutBetweenRegions
@@ -48,6 +50,18 @@ export class Conflicts {
     await Promise.all([put(first, ['apples', 'pears'], context), put(second, ['apples', 'plums'], context)]);
     this.#unseen = [...this.#unseen, { key, checks: 0 }].slice(-keysMax);
     return { key, through: [first, second] };
+  }
+
+  /** Returns a key that has a replica on each side, because a side can't write any other key. */
+  async #newKey(node: string, sides: readonly (readonly string[])[]): Promise<string> {
+    for (let attempt = 0; attempt < attemptsMax; attempt++) {
+      const key = `playground/cart-${randomBytes(3).toString('hex')}`;
+      const replicas = sides.length === 0 ? [] : await this.#clients.replicasOf({ node, key });
+      if (sides.every((side) => side.some((id) => replicas.includes(id)))) return key;
+    }
+    throw new UsageError(
+      'no key has a replica on both sides. Heal the network, and give the default bucket more replicas',
+    );
   }
 
   /** Reads the new keys through `node`. Throws CallFailure. */

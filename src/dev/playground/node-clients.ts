@@ -7,6 +7,7 @@ import {
   PutRequest,
   type PutResponse,
 } from '../../gen/kindred/v1/kv.ts';
+import { LocateRequest, TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import type { ConsistencyLevel } from '../../gen/kindred/v1/types.ts';
 import { portsOf } from '../../supervisor/port-plan.ts';
 import type { ClusterClient, Node } from '../../toolkit/client/client.ts';
@@ -32,6 +33,15 @@ export class NodeClients {
   get({ node, key }: Pick<KeyCall, 'node' | 'key'>): Promise<GetResponse> {
     const request = GetRequest.fromPartial({ key: { key: Buffer.from(key) }, options: {} });
     return this.at(node, 'read', ({ call }) => call(KeyValueServiceDefinition, 'get', request));
+  }
+
+  /** Returns the IDs of the key's replicas. */
+  async replicasOf({ node, key }: Pick<KeyCall, 'node' | 'key'>): Promise<string[]> {
+    const request = LocateRequest.fromPartial({ key: { key: Buffer.from(key) } });
+    const { replicas } = await this.at(node, 'read', ({ call }) =>
+      call(TopologyServiceDefinition, 'locate', request),
+    );
+    return replicas.filter(({ home }) => home).map(({ nodeId }) => nodeId);
   }
 
   /** Stores `value` as JSON. */

@@ -71,6 +71,8 @@ export interface TimelineEvent {
 export interface PlaygroundNode {
   readonly id: string;
   readonly process: 'starting' | 'ready' | 'paused' | 'stopping' | 'stopped';
+  /** Whether the member was started by hand. The Playground can't control it, and its peers' view stands in for `process`. */
+  readonly isExternal: boolean;
   readonly hasSlowDisk: boolean;
   readonly region?: string | undefined;
   /** The nodes that this node can't reach because of a cut. */

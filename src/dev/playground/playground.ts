@@ -6,6 +6,7 @@ import type { SessionContext } from '../session-context.ts';
 import { ClusterMonitor } from './cluster-monitor.ts';
 import { Conflicts } from './conflicts.ts';
 import { LoadGenerator } from './load-generator.ts';
+import { MapFollower } from './map-follower.ts';
 import { NodeClients } from './node-clients.ts';
 import type { PlaygroundState } from './playground-state.ts';
 import { RegionLags } from './region-lags.ts';
@@ -17,6 +18,7 @@ export class Playground {
   readonly #clients: NodeClients;
   readonly #load: LoadGenerator;
   readonly #lags: RegionLags;
+  readonly #map: MapFollower;
 
   constructor(context: SessionContext) {
     const clients = new NodeClients(context);
@@ -24,7 +26,8 @@ export class Playground {
     const conflicts = new Conflicts(clients, context.cuts, context.timeline);
     const lags = new RegionLags(context);
     this.actions = new DevActions({ ...context, memberChanges: new MemberChanges(context), load, conflicts });
-    this.monitor = new ClusterMonitor({ ...context, lags, clients, conflicts });
+    this.#map = new MapFollower({ ...context, clients, isOwnChange: () => this.actions.isChanging });
+    this.monitor = new ClusterMonitor({ ...context, lags, clients, conflicts, map: this.#map });
     this.#context = context;
     this.#clients = clients;
     this.#load = load;
@@ -39,7 +42,7 @@ export class Playground {
       nodes: this.monitor.nodes,
       sides: this.#context.cuts.sides(),
       regions: this.#lags.state,
-      isChanging: this.actions.isChanging,
+      isChanging: this.#map.isChanging,
       load: this.#load.state,
       events: this.#context.timeline.events,
       problem: this.monitor.problem,
