@@ -18,7 +18,7 @@ const inputs = [
   'console/{index.html,buf.gen.yaml,public/*}',
   'console/src/**/*.{ts,tsx,css}',
   'src/core/merge/*.ts',
-  'src/core/{json-scanner,released-messages,warning}.ts',
+  'src/core/{json-scanner,released-messages,shell-words,warning}.ts',
   'proto/kindred/v1/*.proto',
   'package.json',
   'tools/build-console.ts',

@@ -71,7 +71,7 @@ async function showHealthyCluster(page: Page): Promise<void> {
 
 /** The Key page draws the superseded versions that it has seen, so it must be open during the writes. */
 async function showConflict(page: Page): Promise<void> {
-  const graph = page.getByRole('region', { name: 'History graph' });
+  const graph = page.getByRole('region', { name: 'Version graph' });
   const first = await put(0, 'shopping-list', 'milk');
   await visit(page, 'key?key=shopping-list', 'replicas agree');
   const second = await put(0, 'shopping-list', 'milk, tea', first);

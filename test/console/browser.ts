@@ -1,19 +1,33 @@
-/** Drives the console in Chromium. A tab records every browser console error, so that tests can require that there are none. */
+/** Drives the console in Chromium, or in Firefox if `CONSOLE_BROWSER` is `firefox`. A tab records every browser console error, so that tests can require that there are none. */
 
 import { existsSync } from 'node:fs';
 import { AxeBuilder } from '@axe-core/playwright';
-import { type Browser, type BrowserContextOptions, chromium, type Page } from 'playwright-core';
+import { type Browser, type BrowserContextOptions, chromium, firefox, type Page } from 'playwright-core';
 
-const executablePath = process.env['CHROMIUM'] ?? '/usr/bin/chromium';
+export const isFirefox: boolean = process.env['CONSOLE_BROWSER'] === 'firefox';
+const [name, variable, usualPath] = isFirefox
+  ? ['Firefox', 'FIREFOX', '/usr/bin/firefox-esr']
+  : ['Chromium', 'CHROMIUM', '/usr/bin/chromium'];
+const executablePath = process.env[variable] ?? usualPath;
 
 /** The flags that make a node serve the console. */
 export const consoleFlags: readonly string[] = ['--set', 'http.api=true', '--set', 'http.console=true'];
 
-export async function launchBrowser(): Promise<Browser> {
+/** Playwright turns the back/forward cache off, because it loses track of a page that the cache restores. */
+export async function launchBrowser({
+  hasPageCache = false,
+}: {
+  hasPageCache?: boolean;
+} = {}): Promise<Browser> {
   if (!existsSync(executablePath)) {
-    throw new Error(`${executablePath} doesn't exist: install Chromium, or set CHROMIUM to its path`);
+    throw new Error(`${executablePath} doesn't exist: install ${name}, or set ${variable} to its path`);
   }
-  return await chromium.launch({ executablePath });
+  // This channel drives a stock Firefox over WebDriver BiDi.
+  if (isFirefox) return await firefox.launch({ executablePath, channel: 'moz-firefox' });
+  return await chromium.launch({
+    executablePath,
+    ignoreDefaultArgs: hasPageCache ? ['--disable-back-forward-cache'] : [],
+  });
 }
 
 export interface Tab extends AsyncDisposable {

@@ -4,8 +4,11 @@
  */
 
 import { join } from 'node:path';
+import { createClient } from 'nice-grpc';
 import type { Browser, Locator, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import { ClusterServiceDefinition } from '../../src/gen/kindred/v1/cluster.ts';
+import { NodeState } from '../../src/gen/kindred/v1/topology.ts';
 import { freePorts } from '../../tools/free-ports.ts';
 import { program } from '../support/clusters/program.ts';
 import { quickFlags, RealCluster, RealNode, until } from '../support/clusters/real-cluster.ts';
@@ -42,6 +45,7 @@ afterAll(async () => {
 const visit = (name: string) => page.getByRole('navigation').getByRole('link', { name }).click();
 const press = (name: string) => page.getByRole('button', { name, exact: true }).click();
 const card = (name: string) => page.getByRole('region', { name, exact: true });
+const buckets = () => createClient(ClusterServiceDefinition, n1.channel);
 const verdict = (text: string) => page.getByRole('status', { name: 'Verdict' }).getByText(text).waitFor();
 
 function row(within: Locator, name: string): Locator {
@@ -61,7 +65,7 @@ test('reports a killed node, its hints and its recovery', async () => {
   const n3 = cluster.nodes[2] as RealNode;
   await verdict('All 3 nodes are up, and the cluster is healthy.');
   await n3.kill('SIGKILL');
-  await verdict('n3 is down, but every key still has a quorum.');
+  await verdict('n3 is down, but every key still has enough replicas.');
   const alarm = card('Alarms').getByRole('listitem').filter({ hasText: 'Start n3 or restore the network' });
   await alarm.getByText('Reported by n1 and n2').waitFor();
   await until(async () => {
@@ -152,6 +156,57 @@ test('creates, changes and deletes a bucket', async () => {
   await expect(n1.topology.getPlacement({ bucket: 'sessions' })).rejects.toThrow('NOT_FOUND');
 });
 
+test('shows a new replication factor as soon as the cluster map has it', async () => {
+  await buckets().createBucket({ name: 'single', settings: { replication: '2' } });
+  // The page must not depend on its regular poll of the buckets.
+  await using own = await openTab(browser, 'about:blank');
+  await own.page.addInitScript(`{
+    const { setInterval } = window;
+    window.setInterval = (run, ms) => (ms === 10000 ? 0 : setInterval(run, ms));
+  }`);
+  await own.page.goto(`http://127.0.0.1:${n1.ports.http}/console/cluster`);
+  const replicas = own.page
+    .getByRole('row', { name: /^single/ })
+    .getByRole('cell')
+    .nth(3);
+  await replicas.getByText('2').waitFor();
+  await buckets().updateBucket({ name: 'single', settings: { replication: '1' } });
+  await replicas.getByText('1').waitFor();
+  await until(async () => (await buckets().getClusterStatus({})).status?.change?.step === 0);
+});
+
+test('previews the moves of a bucket with one replica', async () => {
+  await visit('Cluster');
+  await press('Plan a change');
+  await page.getByLabel('Weight of n1').fill('5');
+  await press('Preview');
+  const preview = page.getByRole('dialog', { name: 'Review the plan' });
+  const received = await row(preview, 'n1').getByRole('cell').last().textContent();
+  await submit('Cancel');
+  expect(Number(received)).toBeGreaterThan(0);
+});
+
+test('names every bucket that an outage affects, and gives a failed change one outcome', async () => {
+  const [, n2, n3] = cluster.nodes as [RealNode, RealNode, RealNode];
+  await buckets().createBucket({ name: 'pair', settings: { replication: '2' } });
+  await buckets().createBucket({ name: 'strict', settings: { write_level: 'all' } });
+  await visit('Overview');
+  await n3.kill('SIGKILL');
+  await verdict('n3 is down, so');
+  for (const text of ['bucket pair', 'bucket single', 'for the keys in bucket strict']) await verdict(text);
+  await n2.kill('SIGKILL');
+  await verdict('n2 and n3 are down');
+  await visit('Cluster');
+  await press('Create a bucket');
+  await page.getByLabel('Name', { exact: true }).fill('unborn');
+  await press('Create');
+  expect(await page.getByRole('dialog').getByRole('alert').textContent()).toMatch(/Nothing was changed\.$/);
+  await submit('Cancel');
+  for (const node of [n2, n3]) node.start();
+  await cluster.ready();
+  for (const name of ['pair', 'single', 'strict']) await buckets().deleteBucket({ name });
+});
+
 test('runs a repair', async () => {
   await visit('Cluster');
   await press('Start a repair');
@@ -194,7 +249,23 @@ test('previews and applies a plan that adds a waiting node', async () => {
   expect(await page.getByLabel('Weight of n4').inputValue()).toBe('2');
   expect(applied).toBe(0);
   await press('Preview');
-  await submit('Apply the plan');
+  // A frozen node is as silent as one that is slow to start.
+  joiner.signal('SIGSTOP');
+  try {
+    await submit('Apply the plan');
+    await until(
+      async () =>
+        (await n1.topology.getTopology({})).topology?.nodes[3]?.state === NodeState.NODE_STATE_FAILED,
+    );
+    await page.goto(`http://127.0.0.1:${n1.ports.http}/console/nodes`);
+    await row(card('Members'), 'n4').getByText('Joining').waitFor();
+    await visit('Overview');
+    await verdict('All 3 nodes are up, and a membership change is in progress.');
+    await visit('Cluster');
+    expect(await row(card('Membership'), 'n4').textContent()).not.toContain('Failed');
+  } finally {
+    joiner.signal('SIGCONT');
+  }
 
   await page.getByText('The last change completed').waitFor();
   await row(card('Membership'), 'n4')

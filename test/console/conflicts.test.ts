@@ -6,7 +6,7 @@
 
 import type { Browser, Locator, Page } from 'playwright-core';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { ConsistencyLevel, type Value, type Version } from '../../src/gen/kindred/v1/types.ts';
+import { BlindWrite, ConsistencyLevel, type Value, type Version } from '../../src/gen/kindred/v1/types.ts';
 import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import { runCommandLine } from '../support/fakes/scripted-node.ts';
 import { consoleFlags, launchBrowser, openTab, respondToPrompt, type Tab } from './browser.ts';
@@ -140,7 +140,7 @@ test('a merge keeps the metadata and expiry, and a write that arrives in the mea
 
   // The Key page remembers the first two siblings, which no replica stores anymore.
   await page.getByRole('link', { name: 'Show the history' }).click();
-  await page.getByText('Read the history as text').click();
+  await page.getByText('Read the graph as text').click();
   await page.getByText(/\(milk tea eggs rye bread\) is a current version/).waitFor();
   await page.getByText(/n\d:\d+:\d+ \(milk bread\) was superseded by n\d/).waitFor();
   expect(tab.errors).toEqual([]);
@@ -237,7 +237,7 @@ test('keys, values and metadata that contain markup stay text', async () => {
   await expectText(page.getByRole('dialog'));
   await click(page, 'Cancel');
   await page.getByRole('link', { name: 'Show the history' }).click();
-  await expectText(region(page, 'History graph'));
+  await expectText(region(page, 'Version graph'));
   await expectText(region(page, 'Replica n2'));
   expect(await page.getByRole('textbox', { name: 'Key' }).inputValue()).toBe(key);
   expect(tab.errors).toEqual([]);
@@ -266,11 +266,53 @@ test('shows a stale replica until a read at ALL repairs it', async () => {
   await replica.getByText('Stale', { exact: true }).waitFor();
   await replica.getByText('first', { exact: true }).waitFor();
   expect(await tab.violations()).toEqual([]);
+  await page.getByText('To repair the key, read it at ALL.').waitFor();
   await click(page, 'Read at ALL');
   await page.getByText('started a read repair').waitFor();
   await replica.getByText('Up to date').waitFor();
   await replica.getByText('coffee', { exact: true }).waitFor();
   expect(tab.errors).toEqual([]);
+});
+
+test('a merge of siblings that have expired is rejected', async () => {
+  await using tab = await open('conflicts', { key: 'expiring', prefix: 'expiring' });
+  const { page } = tab;
+  await page.getByRole('heading', { name: 'This key has no value' }).waitFor();
+  await createSiblings('expiring', ['a', 'b'], {}, Math.ceil(Date.now() / 1000) + 5);
+  await page.getByRole('button', { name: 'Read again' }).dispatchEvent('click');
+  await click(page.getByRole('region', { name: /^Sibling 1/ }), /^Keep/);
+  await until(async () => (await textsOf('expiring')).length === 0);
+  await click(page.getByRole('dialog'), /^Keep/);
+  await page.getByRole('alert').getByText('The key has expired').waitFor();
+});
+
+test('a scan with a prefix says that it skips key groups, and a scan without one finds their conflicts', async () => {
+  await kindred('bucket create rooms');
+  const key = { bucket: 'rooms', group: Buffer.from('grp'), groupKey: Buffer.from('a') };
+  const causality = { $case: 'blind', value: BlindWrite.BLIND_WRITE_ADD_SIBLING } as const;
+  for (const text of ['x', 'y'])
+    await n1.keyValue.put({ key, value: { data: Buffer.from(text) }, causality, options: all });
+  await using tab = await open('conflicts', { bucket: 'rooms', prefix: 'grp/' });
+  const { page } = tab;
+  await page.getByText('A scan with a prefix skips key groups.').waitFor();
+  await page.getByRole('heading', { name: 'No conflicts outside of key groups' }).waitFor();
+  await page.getByLabel('Prefix').fill('');
+  await click(page, 'Scan');
+  await page.getByRole('link', { name: 'grp › a' }).waitFor();
+});
+
+test('the advice for a stale replica repairs it in a linearizable bucket', async () => {
+  const n3 = cluster.nodes[2] as RealNode;
+  await kindred('bucket create ordered --set conflict_policy=linearizable');
+  await n3.kill('SIGTERM');
+  await kindred('put --bucket ordered seat ann');
+  n3.start();
+  await cluster.ready();
+  await using tab = await open('key', { bucket: 'ordered', key: 'seat' });
+  const advice = await tab.page.getByText('n3 is out of date').textContent();
+  expect(advice).toContain('run "kindred repair ordered"');
+  await kindred('repair ordered');
+  await tab.page.getByText('All 3 replicas agree.').waitFor();
 });
 
 // This test must be the last, because it turns on access control.

@@ -11,8 +11,9 @@ import { createClient } from 'nice-grpc';
 import type { Browser, Locator, Page, Route } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { ClusterServiceDefinition } from '../../src/gen/kindred/v1/cluster.ts';
-import { StartDeleteRequest } from '../../src/gen/kindred/v1/operation.ts';
-import { quickFlags, RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
+import { OperationServiceDefinition, StartDeleteRequest } from '../../src/gen/kindred/v1/operation.ts';
+import type { Key } from '../../src/gen/kindred/v1/types.ts';
+import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import { consoleFlags, launchBrowser, openTab, respondToPrompt, type Tab } from './browser.ts';
 
 let cluster: RealCluster;
@@ -33,6 +34,7 @@ beforeAll(async () => {
     name: 'cache',
     settings: { conflict_policy: 'last-write-wins', ttl_ms: '86400000' },
   });
+  await buckets.createBucket({ name: 'tree' });
   tab = await openTab(browser, 'about:blank');
   page = tab.page;
 });
@@ -48,12 +50,22 @@ const read = async (key: string, bucket?: string): Promise<string> => (await fet
 const button = (name: string): Locator => page.getByRole('button', { name, exact: true });
 const field = (name: string): Locator => page.getByRole('dialog').getByLabel(name, { exact: true });
 const list = (): Locator => page.getByRole('region', { name: 'Keys', exact: true });
+const lines = (): Promise<string[]> => list().locator('li code').allTextContents();
+const alert = (text: string): Promise<void> => page.getByRole('alert').getByText(text).waitFor();
 const detail = (): Locator => page.getByRole('region', { name: 'Selected key' });
 
 async function write(target: string, body: string, init: RequestInit = {}): Promise<void> {
   const response = await fetch(target, { method: 'PUT', body, ...init });
   expect(response.ok, await response.text()).toBe(true);
 }
+
+async function putEmpty(keys: readonly Partial<Key>[]): Promise<void> {
+  const mutations = keys.map((key) => ({ op: { $case: 'put', value: { key, value: {} } } as const }));
+  for await (const { status } of node.keyValue.batchWrite({ mutations })) expect(status).toBeUndefined();
+}
+
+const numbered = (prefix: string, length: number, bucket = ''): Partial<Key>[] =>
+  Array.from({ length }, (_, index) => ({ bucket, key: Buffer.from(`${prefix}${index}`) }));
 
 async function open(query: Record<string, string>): Promise<void> {
   await page.goto(`${origin}/console/data?${new URLSearchParams(query)}`);
@@ -93,16 +105,20 @@ test('the first page load transfers less than 300 KB and contacts no other host'
 });
 
 test('loads more keys on request, filters by prefix and lists a group in order', async () => {
-  const keys = [
-    ...Array.from({ length: 250 }, (_, index) => ({ key: Buffer.from(`page/${index}`) })),
+  await putEmpty([
+    ...Array.from({ length: 600 }, (_, index) => ({ key: Buffer.from(`page/${index}`) })),
     ...['b', 'c', 'a'].map((name) => ({ group: Buffer.from('chat/1'), groupKey: Buffer.from(name) })),
-  ];
-  const mutations = keys.map((key) => ({ op: { $case: 'put', value: { key, value: {} } } as const }));
-  for await (const { status } of node.keyValue.batchWrite({ mutations })) expect(status).toBeUndefined();
+  ]);
   await open({ prefix: 'page/' });
-  await button('page/ 100+ keys').waitFor();
+  await list().getByRole('heading', { name: '500 keys loaded' }).waitFor();
+  expect((await lines()).slice(0, 4)).toEqual(['page/0', 'page/1', 'page/10', 'page/100']);
+  await list()
+    .locator('.data-rows')
+    .evaluate((rows) => rows.scrollTo(0, 1e6));
   await button('Load more').click();
-  await button('page/ 250 keys').waitFor();
+  await list().getByRole('heading', { name: '600 keys', exact: true }).waitFor();
+  await Promise.all([page.waitForResponse('**/Scan'), button('Reload the keys').click()]);
+  expect(await list().getByRole('heading').textContent()).toBe('600 keys');
   expect(await list().getByRole('link').count()).toBeLessThan(50);
 
   await page.getByLabel('Prefix').fill('page/24');
@@ -118,23 +134,40 @@ test('loads more keys on request, filters by prefix and lists a group in order',
   expect(new URL(page.url()).search).toBe('?bucket=default&group=chat%2F1&key=b');
 });
 
-test('sorts the keys, and groups them as a tree', async () => {
-  const keys = ['tree/a:1', 'tree/a:2', 'tree/b/x', 'tree/b/y', 'tree/c'];
+test('lists one level of the tree at a time, with any delimiter', async () => {
+  const keys = ['tree/a:1', 'tree/a:2', 'tree/b/x', 'tree/b/y', 'tree/c/z', 'tree/d'];
   for (const key of keys) await write(url(key), 'v');
-  const lines = (): Promise<string[]> => list().locator('li code').allTextContents();
   await open({ prefix: 'tree', key: 'tree/b/y' });
-  await expect.poll(lines).toEqual(['tree/', 'a:', 'b/', 'x', 'y', 'c']);
-  await button('b/ 2 keys').click();
-  for (const key of ['ArrowUp', 'ArrowRight']) await page.keyboard.press(key);
-  await expect.poll(lines).toEqual(['tree/', 'a:', '1', '2', 'b/', 'c']);
-  await list().getByRole('link', { name: '2', exact: true }).click();
-  await detail().getByRole('heading', { name: 'tree/a:2' }).waitFor();
+  await expect.poll(lines).toEqual(['tree/', 'a:1', 'a:2', 'b/', 'x', 'y', 'c/', 'd']);
+  await button('b/').click();
+  await expect.poll(lines).not.toContain('x');
+  for (const key of ['ArrowDown', 'ArrowRight']) await page.keyboard.press(key);
+  await expect.poll(lines).toEqual(['tree/', 'a:1', 'a:2', 'b/', 'c/', 'z', 'd']);
+  await list().getByRole('link', { name: 'z', exact: true }).click();
+  await detail().getByRole('heading', { name: 'tree/c/z' }).waitFor();
   expect(await tab.violations()).toEqual([]);
   await button('List').click();
   await expect.poll(lines).toEqual(keys);
   await button('Tree').click();
   await list().getByRole('link', { name: 'Show only tree/b/' }).click();
-  await expect.poll(lines).toEqual(['tree/b/', 'x', 'y']);
+  await expect.poll(lines).toEqual(['tree/b/x', 'tree/b/y']);
+  await open({ prefix: 'tree/a' });
+  await page.getByLabel('Delimiter').fill(':');
+  await expect.poll(lines).toEqual(['tree/a:', '1', '2']);
+});
+
+test('the first view has every top folder and key group, and follows changes to them', async () => {
+  const small = ['a/1', 'm/1', 'z/1'].map((key) => ({ bucket: 'tree', key: Buffer.from(key) }));
+  const grouped = { bucket: 'tree', group: Buffer.from('room'), groupKey: Buffer.from('x/1') };
+  await putEmpty([...numbered('big/', 900, 'tree'), ...small, grouped]);
+  await open({ bucket: 'tree' });
+  await expect.poll(lines).toEqual(['a/', 'big/', 'm/', 'z/', 'room ›']);
+  await write(url('m/1', 'tree'), '', { method: 'DELETE' });
+  await write(url('n/1', 'tree'), 'v');
+  await button('room › Key group').click();
+  await list().getByRole('link', { name: '1', exact: true }).click();
+  await detail().getByText('The value is empty.').waitFor();
+  await expect.poll(lines).toEqual(['a/', 'big/', 'n/', 'z/', 'room ›', 'x/', '1']);
 });
 
 test('uploads and downloads a binary value of the maximum size, without a text area', async () => {
@@ -190,10 +223,7 @@ test('deletes by prefix after a count and a confirmation, and only within the ch
 });
 
 test('stops a running deletion', async () => {
-  const mutations = Array.from({ length: 300 }, (_, index) => ({
-    op: { $case: 'put', value: { key: { key: Buffer.from(`slow/${index}`) }, value: {} } } as const,
-  }));
-  for await (const { status } of node.keyValue.batchWrite({ mutations })) expect(status).toBeUndefined();
+  await putEmpty(numbered('slow/', 300));
   await open({ prefix: 'slow/' });
   await button('Delete by prefix').click();
   await field('To confirm, type the prefix').fill('slow/');
@@ -248,6 +278,7 @@ test('creates, edits and deletes a key, and keeps its content type, metadata and
   expect(await read('users/ann')).toBe('{"id":2}');
 
   await button('Set TTL').click();
+  await field('TTL').fill('');
   expect(await tab.violations()).toEqual([]);
   await submit('Save');
   await detail().getByText('Never expires').waitFor();
@@ -472,7 +503,7 @@ test('markup in keys, values, content types and metadata stays text', async () =
   const markup = '<svg id="planted" onload="window.ran=1"><script>window.ran=1</script></svg>';
   const value = { data: Buffer.from(markup), contentType: markup, metadata: { [markup]: markup } };
   await node.keyValue.put({ key: { key: Buffer.from(markup) }, value });
-  await open({ prefix: '<' });
+  await open({ prefix: '<', view: 'list' });
   await list().getByRole('link', { name: markup }).click();
   // The markup appears as the key, the content type, the value, and the name and value of the metadata.
   await expect.poll(() => detail().getByText(markup).count()).toBe(5);
@@ -508,16 +539,233 @@ test('the copied curl command reads a key with quotes, dots and percent signs', 
   expect(stdout).toBe('found it');
 });
 
-test('the TypeScript snippet reads a binary key in a group', async () => {
-  const key = { group: Buffer.from('copied/1'), groupKey: Buffer.of(0, 0xff) };
-  await node.keyValue.put({ key, value: { contentType: 'found/it' } });
-  await open({ group: 'copied/1', key: '\\x00\\xff' });
-  await button('Copy as').click();
-  await button('TypeScript').click();
-  const code = (await page.getByText(/^import/).textContent()) as string;
-  const library = new URL('../../clients/typescript/src/index.ts', import.meta.url).href;
-  const args = ['--input-type=module', '--eval', code.replace('kindred-db-client', library)];
-  const env = { KINDRED_ENDPOINT: `127.0.0.1:${node.ports.client}` };
-  const { stdout } = await promisify(execFile)(process.execPath, args, { env });
-  expect(stdout).toContain('found/it');
+test('an edit of a key that has expired is rejected, and the text stays', async () => {
+  await write(`${url('fleeting')}?ttl=1h`, 'old');
+  await open({ key: 'fleeting', prefix: 'fleeting' });
+  await button('Edit').click();
+  await field('Value').fill('my work');
+  await node.keyValue.touch({
+    key: { key: Buffer.from('fleeting') },
+    expiry: { $case: 'ttl', value: { nanos: 1e6 } },
+  });
+  await expect.poll(async () => (await fetch(url('fleeting'))).status).toBe(404);
+  await button('Save').click();
+  await alert('The key has expired or was deleted');
+  expect(await field('Value').inputValue()).toBe('my work');
+  await button('Replace this change when I save').click();
+  await submit('Save');
+  expect(await read('fleeting')).toBe('my work');
+});
+
+test.for([
+  ['Counter', '0', 'already reads as 0'],
+  ['Flag', 'false', 'already reads as false'],
+] as const)('says why a new %s of %s is not stored', async ([type, text, reason]) => {
+  await open({ prefix: 'neutral' });
+  await button('New key').click();
+  await button('CRDT').click();
+  await field('Type').selectOption({ label: type });
+  await (type === 'Flag' ? field('State').selectOption(text) : field('Amount to add').fill(text));
+  await button('Create').click();
+  await alert(reason);
+  await submit('Cancel');
+});
+
+test('says that a two-phase set rejects a removed member', async () => {
+  const changes = [{ add: [Buffer.from('a'), Buffer.from('b')] }, { remove: [Buffer.from('a')] }].map(
+    (value) => ({ change: { $case: 'onceSet', value } }) as const,
+  );
+  await node.keyValue.update({ key: { key: Buffer.from('once') }, changes });
+  await open({ key: 'once', prefix: 'once' });
+  await button('Add a member to the two-phase set').click();
+  await field('Member to add').fill('a');
+  await button('Apply').click();
+  await alert("doesn't accept it again");
+  await submit('Cancel');
+});
+
+test('the list is empty after the deletion of a prefix with more keys than a page', async () => {
+  await putEmpty(numbered('many/', 501));
+  await open({ prefix: 'many/' });
+  await list()
+    .getByRole('heading', { name: /keys loaded/ })
+    .waitFor();
+  // At this rate, the page follows each deletion instead of reloading the list.
+  const deletion = { range: { prefix: Buffer.from('many/') }, keysPerSecondMax: 200 };
+  await createClient(OperationServiceDefinition, node.channel).startDelete(deletion);
+  await list().getByText('No keys found').waitFor();
+});
+
+test('the notice of a deletion disappears when the key is created again', async () => {
+  await write(url('again'), 'first');
+  await open({ key: 'again', prefix: 'again' });
+  await button('Delete').click();
+  await submit('Delete');
+  await detail().getByText('The deletion was applied.').waitFor();
+  await write(url('again'), 'second');
+  await detail().getByText('second', { exact: true }).waitFor();
+  expect(await detail().getByText('The deletion was applied.').count()).toBe(0);
+});
+
+test('two submissions in one instant send one write', async () => {
+  await write(url('total'), '{"count":1}', { method: 'PATCH' });
+  await open({ key: 'total', prefix: 'total' });
+  await button('Change the counter').click();
+  await field('Amount to add').fill('100');
+  let updates = 0;
+  page.on('request', (request) => {
+    if (request.url().endsWith('/Update')) updates++;
+  });
+  await page.evaluate(`for (const _ of [1, 2]) document.querySelector('dialog [type=submit]').click()`);
+  await page.getByRole('dialog').waitFor({ state: 'detached' });
+  expect([updates, await read('total')]).toEqual([1, expect.stringContaining('101')]);
+});
+
+test('the TTL dialog starts with the time left, and Enter keeps the expiration time', async () => {
+  await write(`${url('lease')}?ttl=2h`, 'v');
+  await open({ key: 'lease', prefix: 'lease' });
+  await button('Set TTL').click();
+  expect(await field('TTL').inputValue()).toMatch(/^(2h|1h5\dm)/);
+  expect(await button('Save').isDisabled()).toBe(true);
+  await submit('Cancel');
+});
+
+test('the TTL field rejects a duration of more than 100 years', async () => {
+  await open({ prefix: 'forever' });
+  await button('New key').click();
+  await field('TTL').fill('999999999999d');
+  expect(await button('Create').isDisabled()).toBe(true);
+  await page.getByText('up to 100 years').waitFor();
+  await submit('Cancel');
+});
+
+test('the content type follows the JSON editor', async () => {
+  await open({ prefix: 'typed' });
+  await button('New key').click();
+  await button('JSON').click();
+  expect(await field('Content type').inputValue()).toBe('application/json');
+  await button('Text').click();
+  expect(await field('Content type').inputValue()).toBe('');
+  await submit('Cancel');
+});
+
+test('the content type of an earlier value does not outlive an upload', async () => {
+  await write(url('picture'), 'v', { headers: { 'content-type': 'image/png' } });
+  await open({ key: 'picture', prefix: 'picture' });
+  await button('Edit').click();
+  // Playwright would give the file a type.
+  await page.evaluate(`{
+    const [input, chosen] = [document.querySelector('input[type=file]'), new DataTransfer()];
+    chosen.items.add(new File(['notes'], 'notes'));
+    Object.assign(input, { files: chosen.files }).dispatchEvent(new Event('change', { bubbles: true }));
+  }`);
+  await expect.poll(() => field('Value').inputValue()).toBe('notes');
+  expect(await field('Content type').inputValue()).toBe('');
+  await submit('Cancel');
+});
+
+test.for(['siblings', 'linearizable'])(
+  'shows the history in a %s bucket, compares entries, reverts a deletion and purges',
+  async (policy) => {
+    const bucket = `history-${policy}`;
+    const rows = page.getByRole('region', { name: 'Table of writes' }).locator('tbody tr');
+    const values = (): Promise<string[]> => rows.locator('.key-history-value').allTextContents();
+    const difference = (): Promise<string[]> => page.locator('.key-diff div').allTextContents();
+    await page.goto(`${origin}/console/cluster`);
+    await button('Create a bucket').click();
+    await field('Name').fill(bucket);
+    await page.getByRole('radio', { name: new RegExp(`^${policy}`) }).check();
+    await field('History (writes per key)').fill('10');
+    await field('History age').fill('2d');
+    await submit('Create');
+    await button(`Change ${bucket}`).click();
+    expect(await field('History age').inputValue()).toBe('2d');
+    await submit('Cancel');
+
+    for (const text of ['one', 'two', 'three']) await write(url('flag', bucket), text);
+    await open({ bucket, key: 'flag' });
+    await button('Delete').click();
+    await submit('Delete');
+    await detail().getByRole('link', { name: 'History' }).click();
+    await expect.poll(values).toEqual(['Deleted', 'three', 'two', 'one']);
+    expect(await difference()).toEqual(['-three']);
+    await rows
+      .nth(1)
+      .getByLabel(/^Compare to/)
+      .check();
+    await rows
+      .nth(3)
+      .getByLabel(/^Compare from/)
+      .check();
+    await expect.poll(difference).toEqual(['-one', '+three']);
+    if (policy === 'siblings') expect(await tab.violations()).toEqual([]);
+    await rows.nth(2).getByRole('button', { name: 'Revert to this' }).click();
+    await submit('Revert');
+    await page.getByText('The earlier value was restored.').waitFor();
+    expect(await read('flag', bucket)).toBe('two');
+
+    await rows.last().getByRole('button', { name: 'Revert to this' }).click();
+    await write(url('flag', bucket), 'unseen');
+    await button('Revert').click();
+    await alert('The key has changed since you opened this dialog');
+    await submit('Cancel');
+    expect(await read('flag', bucket)).toBe('unseen');
+
+    await open({ bucket, key: 'flag' });
+    await button('Delete').click();
+    await page.getByLabel('Also purge the history').check();
+    await submit('Delete and purge');
+    await detail().getByRole('link', { name: 'History' }).click();
+    await page.getByText('Earlier writes were purged.').waitFor();
+    expect((await values()).filter((value) => value !== 'Deleted')).toEqual([]);
+  },
+);
+
+test('the bucket dialog explains its limits in its own terms', async () => {
+  await page.goto(`${origin}/console/cluster`);
+  await button('Create a bucket').click();
+  await field('Name').fill('limited');
+  await field('Maximum siblings').fill('10');
+  await page.getByText('The sibling warning threshold is 25').waitFor();
+  expect(await button('Create').isDisabled()).toBe(true);
+  await submit('Cancel');
+});
+
+test("the bucket dialog says that a linearizable bucket's replication factor is permanent", async () => {
+  await page.goto(`${origin}/console/cluster`);
+  await button('Create a bucket').click();
+  await page.getByRole('radio', { name: /^linearizable/ }).check();
+  await page.getByText("it can't be changed later").waitFor();
+  await submit('Cancel');
+});
+
+test('the bucket dialog says that its bucket was deleted', async () => {
+  const buckets = createClient(ClusterServiceDefinition, node.channel);
+  await buckets.createBucket({ name: 'doomed' });
+  await page.goto(`${origin}/console/cluster`);
+  await button('Change doomed').click();
+  await field('Default TTL').fill('1h');
+  await buckets.deleteBucket({ name: 'doomed' });
+  await button('Save').click();
+  await alert('It may have been deleted.');
+  await submit('Cancel');
+});
+
+test('a bucket that is created again does not show the old key count', async () => {
+  const buckets = createClient(ClusterServiceDefinition, node.channel);
+  const count = page
+    .getByRole('row', { name: /^reborn/ })
+    .getByRole('cell')
+    .first();
+  await buckets.createBucket({ name: 'reborn' });
+  await putEmpty(numbered('k', 7, 'reborn'));
+  await page.goto(`${origin}/console/cluster`);
+  await until(async () => {
+    await button('Count again').click();
+    return (await count.textContent()) === '7';
+  });
+  await buckets.deleteBucket({ name: 'reborn' });
+  await until(async () => (await buckets.getClusterStatus({})).status?.droppedBuckets.length === 0);
+  await buckets.createBucket({ name: 'reborn' });
+  await count.getByText('0', { exact: true }).waitFor();
 });

@@ -53,10 +53,10 @@ test('shows one row for each machine, and expands only a shard that is down', as
   await card('Node n3-1').waitFor();
   expect(await tab.violations()).toEqual([]);
   await visit('Overview');
-  await verdict('n3-1 is down, but every key still has a quorum.');
+  await verdict('n3-1 is down, but every key still has enough replicas.');
 
   await cluster.node(2).kill('SIGKILL');
-  await verdict('n3 is down, but every key still has a quorum.');
+  await verdict('n3 is down, but every key still has enough replicas.');
   await expect.poll(() => card('Alarms').getByText('or restore the network').count(), poll).toBe(1);
   await visit('Nodes');
   await expect.poll(rows('Members'), poll).toEqual(machines);

@@ -108,7 +108,7 @@ test('reports the death of the serving node, dims the figures, links to the othe
   expect(await tab.violations()).toEqual([]);
   const link = await notice.getByRole('link', { name: 'n2' }).getAttribute('href');
   await using other = await openTab(browser, String(link));
-  await other.page.getByText('n1 is down, but every key still has a quorum.').waitFor();
+  await other.page.getByText('n1 is down, but every key still has enough replicas.').waitFor();
 
   n1.start();
   await notice.waitFor({ state: 'detached' });

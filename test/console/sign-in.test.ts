@@ -93,6 +93,7 @@ test('an identity with limited permissions sees only what it may use', async () 
   await page.getByRole('link', { name: 'carts/ann' }).click();
   expect(await page.getByRole('navigation').getByRole('link').allTextContents()).toEqual([
     'Data',
+    'Key',
     'Conflicts',
   ]);
   expect(await page.getByLabel('Bucket').getByRole('option').allTextContents()).toEqual(['store']);
@@ -146,4 +147,31 @@ test('a revoked token leads back to the form', async () => {
   await page.getByRole('alert').getByText(/token/).waitFor();
   expect(await page.getByText('carts/ann').count()).toBe(0);
   expect(tab.errors).toEqual([]);
+});
+
+test('the Back button shows nothing after a sign-out, even while the node is unreachable', async () => {
+  await using caching = await launchBrowser({ hasPageCache: true });
+  await using tab = await openTab(caching, `${base}/data?bucket=store&key=carts/ann`);
+  const { page } = tab;
+  await signIn(page, shop.text);
+  await page.getByRole('link', { name: 'carts/ann' }).waitFor();
+  await page.evaluate(`addEventListener('pageshow', ({ persisted }) => { window.isRestored = persisted; })`);
+  await page.goto(`${base}/conflicts`);
+  const tools = await page.context().newCDPSession(page);
+  const evaluate = async (expression: string): Promise<unknown> =>
+    (await tools.send('Runtime.evaluate', { expression })).result.value;
+  await page.getByRole('button', { name: 'Sign out' }).click();
+  await page.getByLabel('Access token').waitFor();
+  // A frozen node accepts requests and never responds.
+  node.signal('SIGSTOP');
+  try {
+    const { currentIndex, entries } = await tools.send('Page.getNavigationHistory');
+    await evaluate(`history.go(${entries.findIndex(({ url }) => url.includes('/data?')) - currentIndex})`);
+    await expect.poll(() => evaluate('window.isRestored')).toBe(true);
+    const text = await evaluate('document.body.innerText');
+    expect(text).not.toContain('carts/ann');
+    expect(text).toContain('Access token');
+  } finally {
+    node.signal('SIGCONT');
+  }
 });

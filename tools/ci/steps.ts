@@ -97,6 +97,10 @@ function compatibilitySteps(): Step[] {
   ];
 }
 
+const firefoxTests = ['data', 'conflicts', 'cluster', 'sign-in'].map(
+  (name) => `test/console/${name}.test.ts`,
+);
+
 export const releaseSteps: readonly Step[] = [
   ...staticChecks.map((step): Step => ({ ...step, job: 'checks', phase: 'compute', gate: 'always' })),
   {
@@ -175,6 +179,14 @@ export const releaseSteps: readonly Step[] = [
     minutesMax: 70,
   },
   ...testGroups.flatMap(testSteps),
+  {
+    name: 'console-firefox',
+    job: 'operations',
+    phase: 'clusters',
+    command: ['env', 'CONSOLE_BROWSER=firefox', ...npm('test:slow', '--maxWorkers=1', ...firefoxTests)],
+    isVitest: true,
+    needs: [...packages, 'firefox'],
+  },
   ...compatibilitySteps(),
   // The seeds are fixed, so a commit always passes or always fails. They produce different histories whenever the code changes.
   ...campaigns.map(

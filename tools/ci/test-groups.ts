@@ -121,6 +121,13 @@ export const testGroups: readonly TestGroup[] = [
   },
   { name: 'console', job: 'operations', paths: ['test/console/'], gate: ['console/', lockFile] },
   {
+    name: 'console-snippets',
+    job: 'clients',
+    paths: ['test/console/snippets.test.ts'],
+    needs: otherClients,
+    gate: ['console/src/pages/data/programs.ts', 'console/src/pages/data/snippets.ts'],
+  },
+  {
     name: 'deploy',
     job: 'operations',
     paths: ['test/deploy/'],

@@ -6,6 +6,7 @@ import { AccessService } from '../gen/kindred/v1/access_pb.ts';
 import { BucketService } from '../gen/kindred/v1/bucket_pb.ts';
 import { ClusterService } from '../gen/kindred/v1/cluster_pb.ts';
 import { DiagnosticService } from '../gen/kindred/v1/diagnostic_pb.ts';
+import { HistoryService } from '../gen/kindred/v1/history_pb.ts';
 import { KeyValueService } from '../gen/kindred/v1/kv_pb.ts';
 import { OperationService } from '../gen/kindred/v1/operation_pb.ts';
 import { TopologyService } from '../gen/kindred/v1/topology_pb.ts';
@@ -27,6 +28,7 @@ export const access: Client<typeof AccessService> = createClient(AccessService, 
 export const buckets: Client<typeof BucketService> = createClient(BucketService, transport);
 export const cluster: Client<typeof ClusterService> = createClient(ClusterService, transport);
 export const diagnostics: Client<typeof DiagnosticService> = createClient(DiagnosticService, transport);
+export const histories: Client<typeof HistoryService> = createClient(HistoryService, transport);
 export const keyValue: Client<typeof KeyValueService> = createClient(KeyValueService, transport);
 export const operations: Client<typeof OperationService> = createClient(OperationService, transport);
 export const topology: Client<typeof TopologyService> = createClient(TopologyService, transport);

@@ -1,7 +1,7 @@
 /** Converts the errors of API calls to a form that the pages can show. */
 
 import { Code, ConnectError } from '@connectrpc/connect';
-import { type ErrorDetail, ErrorDetailSchema } from '../gen/kindred/v1/types_pb.ts';
+import { type ErrorDetail, ErrorDetailSchema, ErrorReason } from '../gen/kindred/v1/types_pb.ts';
 
 export interface Failure {
   readonly code: Code;
@@ -23,6 +23,12 @@ export function failureOf(thrown: unknown): Failure {
   if (/^HTTP 50[234]$/.test(error.rawMessage)) {
     const message = `The node that serves this console is not responding (${error.rawMessage}).`;
     return { code: Code.Unavailable, message, detail };
+  }
+  // The node's own advice is for programs.
+  if (detail?.reason === ErrorReason.BUCKET_UNKNOWN) {
+    const message =
+      "This bucket doesn't exist. It may have been deleted. The Cluster page lists all buckets.";
+    return { code: error.code, message, detail };
   }
   return { code: error.code, message: sentence(error.rawMessage), detail };
 }

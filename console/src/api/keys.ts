@@ -14,7 +14,7 @@ export function keyOfMessage(bucket: string, { key, group, groupKey }: Key): Lin
   return group?.length && groupKey !== undefined ? { bucket, group, key: groupKey } : { bucket, key };
 }
 
-export function keyLabel({ key, group }: LinkedKey): string {
+export function keyLabel({ key, group }: Omit<LinkedKey, 'bucket'>): string {
   return group === undefined ? keyText(key) : `${keyText(group)} › ${keyText(key)}`;
 }
 

@@ -3,10 +3,9 @@
 import { type FetchQueryOptions, type UseQueryResult, useQuery } from '@tanstack/react-query';
 import type { WhoAmIResponse } from '../gen/kindred/v1/access_pb.ts';
 import type { Bucket } from '../gen/kindred/v1/bucket_pb.ts';
-import type { GetClusterHealthResponse } from '../gen/kindred/v1/diagnostic_pb.ts';
 import type { GetPlacementResponse, Topology } from '../gen/kindred/v1/topology_pb.ts';
 import { compareNames } from '../text/format.ts';
-import { buckets, diagnostics, topology } from './clients.ts';
+import { buckets, topology } from './clients.ts';
 import { queryClient } from './query-client.ts';
 import { sessionQuery } from './session.ts';
 
@@ -18,9 +17,13 @@ export const writeTimeoutMs = 30_000;
 export function useTopology(): UseQueryResult<Topology> {
   return useQuery({
     queryKey: ['topology'],
-    async queryFn({ signal }) {
+    async queryFn({ signal, client, queryKey }) {
       const current = (await topology.getTopology({}, { signal, timeoutMs })).topology as Topology;
       current.nodes.sort((a, b) => compareNames(a.id, b.id));
+      const earlier = client.getQueryData<Topology>(queryKey);
+      // The buckets are part of the cluster map.
+      if (earlier !== undefined && earlier.epoch !== current.epoch)
+        void client.invalidateQueries({ queryKey: bucketsQuery.queryKey });
       return current;
     },
     refetchInterval: 2000,
@@ -30,19 +33,6 @@ export function useTopology(): UseQueryResult<Topology> {
 /** Returns the sorted regions of the members. The list is empty if the cluster has no regions. */
 export function useRegions(): readonly string[] {
   return [...new Set(useTopology().data?.nodes.flatMap(({ datacenter }) => datacenter || []))].sort();
-}
-
-/** Requires the `inspect` permission on the cluster. */
-export function useHealth(): UseQueryResult<GetClusterHealthResponse> {
-  return useQuery({
-    queryKey: ['health'],
-    async queryFn({ signal }) {
-      const health = await diagnostics.getClusterHealth({}, { signal, timeoutMs });
-      health.members.sort((a, b) => compareNames(a.nodeId, b.nodeId));
-      return health;
-    },
-    refetchInterval: 1000,
-  });
 }
 
 /** Returns the bucket's placement table, and fetches it again whenever the cluster map changes. */

@@ -3,20 +3,30 @@
 import { type ReactElement, useState } from 'react';
 import { Redirect, Route, Router, Switch } from 'wouter';
 import { useSearch } from 'wouter/use-browser-location';
-import { rootPath } from '../api/root.ts';
+import { hasPlayground, rootPath } from '../api/root.ts';
 import { usePermissions, useSession } from '../api/session.ts';
+import { useToken } from '../api/token.ts';
 import { AccessMode } from '../gen/kindred/v1/access_pb.ts';
 import { Page } from '../ui/page.tsx';
 import { Denied, Empty, ErrorState, Loading } from '../ui/states.tsx';
 import { confirmDiscard, guardedNavigation } from './drafts.ts';
 import { ErrorBoundary } from './error-boundary.tsx';
 import { Layout } from './layout.tsx';
-import { hasPlayground, type PageEntry, pages, playground } from './pages.ts';
+import { type PageEntry, pages, playground } from './pages.ts';
 import { SignIn } from './sign-in.tsx';
 
 export function App(): ReactElement {
+  const token = useToken();
+  const [hadToken, setHadToken] = useState(false);
+  if (token !== undefined && !hadToken) setHadToken(true);
+  // The key discards the state of all components when the identity changes.
+  return <Session key={token} isSignedOut={hadToken && token === undefined} />;
+}
+
+function Session({ isSignedOut }: { readonly isSignedOut: boolean }): ReactElement {
   const { data: session } = useSession();
   const [wantsSignIn, setWantsSignIn] = useState(false);
+  if (session === undefined && isSignedOut) return <SignIn />;
   if (session?.mode === AccessMode.ENFORCE && session.identity === '' && session.grants.length === 0) {
     return <SignIn problem={session.problem} />;
   }

@@ -20,7 +20,13 @@ interface LayoutProps {
 export function Layout({ children, onSignIn }: LayoutProps): ReactElement {
   const { data: session, errorUpdatedAt } = useSession();
   const permissions = usePermissions();
-  const [location] = useLocation();
+  const [location, navigate] = useLocation();
+  const signOut = (): void => {
+    if (!confirmDiscard()) return;
+    storeToken(undefined);
+    // The URL can name a key.
+    navigate('/', { replace: true });
+  };
   // If no node responds, the permissions are unknown, so the menu lists every page.
   const visible = pages.filter((page) =>
     session === undefined ? errorUpdatedAt > 0 : page.isAllowed(permissions),
@@ -62,11 +68,4 @@ export function Layout({ children, onSignIn }: LayoutProps): ReactElement {
       </main>
     </div>
   );
-}
-
-/** Reloads the page, so that no data of this identity stays in memory. */
-function signOut(): void {
-  if (!confirmDiscard()) return;
-  storeToken(undefined);
-  location.assign('./');
 }

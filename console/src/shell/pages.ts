@@ -9,6 +9,7 @@ import {
   Server,
 } from 'lucide-react';
 import type { ComponentType } from 'react';
+import { hasPlayground } from '../api/root.ts';
 import type { Permissions } from '../api/session.ts';
 import { ClusterPage } from '../pages/cluster/cluster-page.tsx';
 import { ConflictsPage } from '../pages/conflicts/conflicts-page.tsx';
@@ -28,10 +29,6 @@ export interface PageEntry {
   readonly requires: string;
 }
 
-/** The server of `kindred dev` sets this tag. */
-export const hasPlayground: boolean =
-  document.querySelector('meta[name="kindred-playground"][content="on"]') !== null;
-
 type Requirement = Pick<PageEntry, 'isAllowed' | 'requires'>;
 
 const inspect: Requirement = {
@@ -39,8 +36,8 @@ const inspect: Requirement = {
   requires: 'the inspect permission on all buckets',
 };
 const inspectKeys: Requirement = {
-  isAllowed: ({ prefixes }) => prefixes('inspect').length > 0,
-  requires: 'the inspect permission on a bucket',
+  isAllowed: ({ prefixes }) => prefixes('inspect').length + prefixes('read').length > 0,
+  requires: 'the inspect or read permission on a bucket',
 };
 const read: Requirement = {
   isAllowed: ({ prefixes }) => prefixes('read').length > 0,

@@ -4,6 +4,7 @@ import { hasPhrase } from '../../../src/core/released-messages.ts';
 import { access } from '../api/clients.ts';
 import { failureOf, sentence } from '../api/failure.ts';
 import { timeoutMs } from '../api/queries.ts';
+import { program } from '../api/root.ts';
 import { storedToken, storeToken } from '../api/token.ts';
 import { Button } from '../ui/button.tsx';
 import { Field } from '../ui/field.tsx';
@@ -37,8 +38,8 @@ export function SignIn({ problem, onCancel }: SignInProps): ReactElement {
           label="Access token"
           hint={
             <>
-              To create a token, run <code>kindred token create NAME</code>. The console keeps the token until
-              you close this tab.
+              To create a token, run <code>{program} token create NAME</code>. The console keeps the token
+              until you close this tab.
             </>
           }
         >
@@ -69,6 +70,4 @@ async function signIn(token: string): Promise<void> {
   if (hasPhrase(problem, 'malformed-token')) throw new Error('this is not a valid access token');
   if (problem !== '') throw new Error(problem);
   storeToken(token);
-  // Reload the page, so that no data of the previous identity stays in memory.
-  location.reload();
 }

@@ -5,8 +5,8 @@ import { durationMs } from '@bufbuild/protobuf/wkt';
 import { MemberCountersSchema, type MemberHealth } from '../gen/kindred/v1/diagnostic_pb.ts';
 import { type Node, NodeState } from '../gen/kindred/v1/topology_pb.ts';
 
-/** A machine is degraded if only some of its shards are up. */
-export type MachineState = NodeState | 'degraded';
+/** A machine is degraded if only some of its shards are up, and joining if it was just added and doesn't respond yet. */
+export type MachineState = NodeState | 'degraded' | 'joining';
 
 export interface MachineNode extends Omit<Node, 'state'> {
   readonly state: MachineState;

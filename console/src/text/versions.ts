@@ -20,12 +20,12 @@ export function microsOf(timestamp: Timestamp | undefined): number {
 }
 
 /** Returns undefined unless the version is a value that consists of text. */
-export function textOf({ body }: Version): string | undefined {
+export function textOf({ body }: Pick<Version, 'body'>): string | undefined {
   const text = body.case === 'value' ? utf8Of(body.value.data) : undefined;
   return text === undefined || looksBinary(text) ? undefined : text;
 }
 
-export function previewOf(version: Version, hasData = true): string {
+export function previewOf(version: Pick<Version, 'body' | 'expireTime'>, hasData = true): string {
   const { body, expireTime } = version;
   if (body.case === 'merged') return 'CRDT';
   if (body.case !== 'value') return expireTime === undefined ? 'Deletion' : 'Expired value';

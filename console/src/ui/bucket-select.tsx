@@ -4,22 +4,22 @@ import { usePermissions, type VerbName } from '../api/session.ts';
 import type { Bucket } from '../gen/kindred/v1/bucket_pb.ts';
 import { Field } from './field.tsx';
 
-/** Returns the buckets in which the identity has the verb on at least one prefix, starting with `default`. */
-export function usePermittedBuckets(verb: VerbName): readonly Bucket[] | undefined {
+/** Returns the buckets in which the identity has one of the verbs on at least one prefix, starting with `default`. */
+export function usePermittedBuckets(...verbs: VerbName[]): readonly Bucket[] | undefined {
   const { prefixes } = usePermissions();
   return useBuckets()
-    .data?.filter(({ name }) => prefixes(verb, name).length > 0)
+    .data?.filter(({ name }) => verbs.some((verb) => prefixes(verb, name).length > 0))
     .sort((a, b) => Number(b.name === 'default') - Number(a.name === 'default'));
 }
 
 interface BucketSelectProps {
-  readonly verb: VerbName;
+  readonly verbs: readonly VerbName[];
   readonly value: string;
   onChange(bucket: string): void;
 }
 
-export function BucketSelect({ verb, value, onChange }: BucketSelectProps): ReactElement {
-  const names = usePermittedBuckets(verb)?.map(({ name }) => name) ?? [];
+export function BucketSelect({ verbs, value, onChange }: BucketSelectProps): ReactElement {
+  const names = usePermittedBuckets(...verbs)?.map(({ name }) => name) ?? [];
   return (
     <Field label="Bucket">
       <select value={value} onChange={(event) => onChange(event.target.value)}>

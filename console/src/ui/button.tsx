@@ -7,9 +7,16 @@ interface ButtonProps extends ComponentProps<'button'> {
   readonly icon?: LucideIcon;
 }
 
-export function Button({ variant, small = false, icon: Icon, children, ...rest }: ButtonProps): ReactElement {
+/** It ignores the second click of a double click, which would repeat the action or run the one that has taken its place. */
+export function Button(props: ButtonProps): ReactElement {
+  const { variant, small = false, icon: Icon, children, onClick, ...rest } = props;
   return (
-    <button type="button" className={`button ${variant ?? ''} ${small ? 'small' : ''}`} {...rest}>
+    <button
+      type="button"
+      className={`button ${variant ?? ''} ${small ? 'small' : ''}`}
+      onClick={(event) => (event.detail > 1 ? event.preventDefault() : onClick?.(event))}
+      {...rest}
+    >
       {Icon !== undefined && <Icon aria-hidden size={small ? 14 : 16} />}
       {children}
     </button>

@@ -66,7 +66,15 @@ export function ActionDialog(props: ActionDialogProps): ReactElement {
     children,
     ...dialog
   } = props;
-  const mutation = useMutation({ mutationFn: run, onSuccess: dialog.onClose });
+  // `mutation.isPending` changes only with the next render, and a second submission can arrive before that.
+  const isRunning = useRef(false);
+  const mutation = useMutation({
+    mutationFn: run,
+    onSuccess: dialog.onClose,
+    onError() {
+      isRunning.current = false;
+    },
+  });
   const [hasEscaped, setHasEscaped] = useState(false);
   useDraftGuard(hasChanges);
   const onEscape = (): void => {
@@ -80,6 +88,8 @@ export function ActionDialog(props: ActionDialogProps): ReactElement {
         className="stack"
         onSubmit={(event) => {
           event.preventDefault();
+          if (isRunning.current) return;
+          isRunning.current = true;
           mutation.mutate();
         }}
       >

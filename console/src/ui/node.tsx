@@ -26,6 +26,7 @@ export function NodeName({ id }: { readonly id: string }): ReactElement {
 
 export function NodeStateBadge({ state }: { readonly state: MachineState }): ReactElement {
   if (state === 'degraded') return <Badge tone="warning">Degraded</Badge>;
+  if (state === 'joining') return <Badge tone="accent">Joining</Badge>;
   if (state === NodeState.UP) return <Badge tone="success">Up</Badge>;
   if (state === NodeState.SUSPECT) return <Badge tone="warning">Suspect</Badge>;
   if (state === NodeState.FAILED) return <Badge tone="danger">Failed</Badge>;

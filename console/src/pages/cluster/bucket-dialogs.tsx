@@ -3,11 +3,10 @@ import { cluster } from '../../api/clients.ts';
 import { useBuckets, useRegions } from '../../api/queries.ts';
 import { usePermissions } from '../../api/session.ts';
 import type { Bucket } from '../../gen/kindred/v1/bucket_pb.ts';
-import { isValidTtl } from '../../text/ttl.ts';
 import { ActionDialog } from '../../ui/dialog.tsx';
 import { Field } from '../../ui/field.tsx';
 import { Notice } from '../../ui/states.tsx';
-import { changedSettings, newValues, settingsFor, valuesOf } from './bucket-settings.ts';
+import { changedSettings, newValues, problemOf, settingsFor, valuesOf } from './bucket-settings.ts';
 import { change } from './change.ts';
 import { PolicyChoice } from './policy-choice.tsx';
 
@@ -29,14 +28,16 @@ export function SettingsDialog({ bucket, onClose }: SettingsProps): ReactElement
   const isLinearizable = values.conflict_policy === 'linearizable';
   const fields = settingsFor(values, regions).filter(({ name }) => name !== 'conflict_policy');
   const isDotName = isNew && (name === '.' || name === '..');
-  const hasValidTtl = isValidTtl(values.ttl_ms);
+  const problem = problemOf(values);
   return (
     <ActionDialog
       title={isNew ? 'Create a bucket' : `Change bucket ${name}`}
       wide
       hasChanges={(isNew && name !== '') || Object.keys(settings).length > 0}
       action={isNew ? 'Create' : 'Save'}
-      disabled={!mayAdminister || isDotName || !hasValidTtl || (!isNew && Object.keys(settings).length === 0)}
+      disabled={
+        !mayAdminister || isDotName || problem !== undefined || (!isNew && Object.keys(settings).length === 0)
+      }
       run={() =>
         change((options) => cluster[isNew ? 'createBucket' : 'updateBucket']({ name, settings }, options))
       }
@@ -90,9 +91,7 @@ export function SettingsDialog({ bucket, onClose }: SettingsProps): ReactElement
           );
         })}
       </div>
-      {!hasValidTtl && (
-        <Notice tone="warning">Enter the default TTL with a unit, such as 30s, 1h30m or 7d.</Notice>
-      )}
+      {problem !== undefined && <Notice tone="warning">{problem}</Notice>}
       {!mayAdminister && name !== '' && (
         <Notice tone="warning">You need the administer permission on {name}.</Notice>
       )}

@@ -4,7 +4,7 @@ import { durationMs } from '@bufbuild/protobuf/wkt';
 import { type Bucket, ConflictPolicy } from '../../gen/kindred/v1/bucket_pb.ts';
 import { BlindWrite, ConsistencyLevel, Durability, Handoff } from '../../gen/kindred/v1/types_pb.ts';
 import { copiesText } from '../../text/regions.ts';
-import { ttlMsOf, ttlText } from '../../text/ttl.ts';
+import { isValidTtl, ttlHint, ttlMsOf, ttlText } from '../../text/ttl.ts';
 
 export interface Setting {
   readonly name: keyof Values;
@@ -19,7 +19,7 @@ export interface Setting {
   readonly policies?: readonly string[];
 }
 
-/** The values as a configuration file spells them, except that the TTL has units. An empty value selects the default. */
+/** The values as a configuration file spells them, except that durations have units. An empty value selects the default. */
 export type Values = Readonly<
   Record<
     | 'conflict_policy'
@@ -32,6 +32,8 @@ export type Values = Readonly<
     | 'handoff'
     | 'blind_write'
     | 'ttl_ms'
+    | 'history'
+    | 'history_ms'
     | 'value_bytes_max'
     | 'siblings_warn'
     | 'siblings_max',
@@ -105,6 +107,14 @@ const settings: readonly Setting[] = [
     placeholder: 'Never expires',
   },
   {
+    name: 'history',
+    label: 'History (writes per key)',
+    hint: 'Shows who changed a key, and lets you revert it.',
+    placeholder: 'No history',
+    range: [1, 1000],
+  },
+  { name: 'history_ms', label: 'History age', hint: 'How long a replaced write stays.', placeholder: '7d' },
+  {
     name: 'value_bytes_max',
     label: 'Maximum value size (bytes)',
     placeholder: '1048576',
@@ -128,14 +138,17 @@ const settings: readonly Setting[] = [
 
 /** `regions` is empty if the cluster has no regions. */
 export function settingsFor(
-  { conflict_policy: policy }: Values,
+  { conflict_policy: policy, history }: Values,
   regions: readonly string[] = [],
 ): readonly Setting[] {
   const hidden = regions.length === 0 ? ['copies', 'leader_region'] : ['replication'];
+  if (history === '') hidden.push('history_ms');
   return settings
     .filter(({ name, policies }) => !hidden.includes(name) && (policies?.includes(policy) ?? true))
     .map((setting) => {
       if (setting.name === 'leader_region') return { ...setting, options: regions };
+      if (setting.name === 'replication' && policy === 'linearizable')
+        return { ...setting, hint: "In a linearizable bucket, it can't be changed later." };
       const isLevel = regions.length > 0 && setting.name.endsWith('_level');
       return isLevel ? { ...setting, options: [...(setting.options ?? []), ...regionalLevels] } : setting;
     });
@@ -162,6 +175,8 @@ export function valuesOf(bucket: Bucket): Values {
     handoff: word(Handoff, bucket.defaultHandoff),
     blind_write: word(BlindWrite, bucket.defaultBlindWrite),
     ttl_ms: bucket.defaultTtl === undefined ? '' : ttlText(durationMs(bucket.defaultTtl)),
+    history: String(bucket.history ?? ''),
+    history_ms: bucket.historyAge === undefined ? '' : ttlText(durationMs(bucket.historyAge)),
     value_bytes_max: String(bucket.maxValueBytes),
     siblings_warn: String(bucket.warnSiblings),
     siblings_max: String(bucket.maxSiblings),
@@ -191,6 +206,21 @@ export function changedSettings(
   const changed = settingsFor(after, regions).filter(
     ({ name }) => after[name] !== before[name] || (needsLevels && name.endsWith('_level')),
   );
-  const sent = { ...after, ttl_ms: String(ttlMsOf(after.ttl_ms) ?? after.ttl_ms) };
-  return Object.fromEntries(changed.map(({ name }) => [name, sent[name]]));
+  const sent = (name: keyof Values): string =>
+    String((name.endsWith('_ms') ? ttlMsOf(after[name]) : undefined) ?? after[name]);
+  return Object.fromEntries(changed.map(({ name }) => [name, sent(name)]));
+}
+
+/** Returns what is wrong with the form, in the terms of its labels. */
+export function problemOf(values: Values): string | undefined {
+  const shown = settingsFor(values);
+  if (!isValidTtl(values.ttl_ms)) return `The default TTL is not valid. ${ttlHint}`;
+  const ageMs = values.history === '' ? 1000 : (ttlMsOf(values.history_ms || '7d') ?? 0);
+  if (ageMs < 1000 || ageMs > 3650 * 86_400_000)
+    return 'Enter a history age between one second and ten years, such as 12h or 30d.';
+  const [warn = 0, max = 0] = shown
+    .filter(({ name }) => name.startsWith('siblings_'))
+    .map(({ name, placeholder }) => Number(values[name] || placeholder));
+  if (warn <= max) return undefined;
+  return `The sibling warning threshold is ${warn}, which is above the maximum of ${max} siblings. Lower the threshold too.`;
 }

@@ -4,6 +4,7 @@ import { type ReactElement, type ReactNode, useState } from 'react';
 import { cluster } from '../../api/clients.ts';
 import { isChanging } from '../../api/cluster-status.ts';
 import { sentence } from '../../api/failure.ts';
+import { program } from '../../api/root.ts';
 import {
   ChangeStep,
   ClusterChange_State,
@@ -81,8 +82,11 @@ export function ChangeProgress({
           .filter(({ id, state }) => state === MemberState.LEAVING && down.includes(id))
           .map(({ id }) => (
             <p key={id}>
-              If {id} is permanently gone, run <code>kindred cluster abort --lost {id}</code> to finish
-              without it.
+              If {id} is permanently gone, run{' '}
+              <code>
+                {program} cluster abort --lost {id}
+              </code>{' '}
+              to finish without it.
             </p>
           ))}
       {isAborting && (

@@ -1,7 +1,7 @@
 import { Flame } from 'lucide-react';
 import type { ReactElement } from 'react';
 import { Link } from 'wouter';
-import { useHealth } from '../../api/queries.ts';
+import { useHealth } from '../../api/cluster-status.ts';
 import { keyText } from '../../text/bytes.ts';
 import { countText } from '../../text/format.ts';
 import { Card, ScrollArea } from '../../ui/page.tsx';

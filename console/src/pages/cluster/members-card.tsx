@@ -1,6 +1,7 @@
 import { type ReactElement, useState } from 'react';
-import { isChanging, useClusterStatus } from '../../api/cluster-status.ts';
+import { isChanging, startingNodes, useClusterStatus } from '../../api/cluster-status.ts';
 import { useTopology } from '../../api/queries.ts';
+import { program } from '../../api/root.ts';
 import { usePermissions } from '../../api/session.ts';
 import {
   ChangeStep,
@@ -31,7 +32,10 @@ export function MembersCard(): ReactElement {
   const step = status.data?.change?.step;
   // A plan may replace a change only during its copy phase.
   const mayPlan = mayAdminister && status.isSuccess && step !== ChangeStep.BOTH && step !== ChangeStep.TIDY;
-  const failed = nodes.filter(({ state }) => state === NodeState.FAILED).map(({ id }) => id);
+  const starting = startingNodes(status.data);
+  const failed = nodes
+    .filter(({ id, state }) => state === NodeState.FAILED && !starting.includes(id))
+    .map(({ id }) => id);
   const members = machinesOf(status.data?.members ?? []);
   const down = members.filter(({ nodes }) => nodes.every((id) => failed.includes(id))).map(({ id }) => id);
   return (
@@ -39,7 +43,7 @@ export function MembersCard(): ReactElement {
       title="Membership"
       description={
         <>
-          To add a node, start it with <code>kindred server --join</code>. It waits here until a change adds
+          To add a node, start it with <code>{program} server --join</code>. It waits here until a change adds
           it.
         </>
       }

@@ -40,11 +40,8 @@ export function PlanDialog({ status, down, initial, onClose }: PlanProps): React
   });
   const plan = planning.data?.plan;
   if (planning.isSuccess && plan !== undefined) {
-    // The Apply button appears where the Preview button was, so the second click of a double click must not submit the form.
     return (
-      <div className="cluster-preview" onClickCapture={(event) => event.detail > 1 && event.preventDefault()}>
-        <PreviewDialog plan={plan} request={planning.variables} onBack={planning.reset} onClose={onClose} />
-      </div>
+      <PreviewDialog plan={plan} request={planning.variables} onBack={planning.reset} onClose={onClose} />
     );
   }
   const request = requestOf(draft, status.members, down);

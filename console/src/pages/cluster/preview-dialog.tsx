@@ -2,9 +2,8 @@
 
 import type { ReactElement } from 'react';
 import { cluster } from '../../api/clients.ts';
-import { isChanging, useClusterStatus } from '../../api/cluster-status.ts';
+import { isChanging, useClusterStatus, useHealth } from '../../api/cluster-status.ts';
 import { sentence } from '../../api/failure.ts';
-import { useHealth } from '../../api/queries.ts';
 import type { ChangePlan } from '../../gen/kindred/v1/cluster_pb.ts';
 import { countText, listText, percentText, sizeText } from '../../text/format.ts';
 import { Button } from '../../ui/button.tsx';

@@ -2,6 +2,7 @@
 
 import type { ReactElement } from 'react';
 import { useClusterStatus } from '../../api/cluster-status.ts';
+import { program } from '../../api/root.ts';
 import type { RegionLoss } from '../../gen/kindred/v1/cluster_pb.ts';
 import { listText } from '../../text/format.ts';
 import { Card } from '../../ui/page.tsx';
@@ -54,7 +55,7 @@ export function RegionLosses({ losses }: { readonly losses: readonly RegionLoss[
           )}
           {loss.needsRecovery && (
             <p data-tone="neutral">
-              Too few voters would remain, so you would first need <code>kindred cluster recover</code>.
+              Too few voters would remain, so you would first need <code>{program} cluster recover</code>.
             </p>
           )}
         </div>

@@ -5,9 +5,10 @@ import { keepPreviousData, useQuery } from '@tanstack/react-query';
 import { Wrench } from 'lucide-react';
 import { type ReactElement, useState } from 'react';
 import { operations } from '../../api/clients.ts';
-import { useMachines } from '../../api/cluster-status.ts';
+import { useHealth, useMachines } from '../../api/cluster-status.ts';
 import { sentence } from '../../api/failure.ts';
-import { timeoutMs, useBuckets, useHealth } from '../../api/queries.ts';
+import { timeoutMs, useBuckets } from '../../api/queries.ts';
+import { program } from '../../api/root.ts';
 import { usePermissions } from '../../api/session.ts';
 import { type LongRunning, LongRunning_State } from '../../gen/kindred/v1/operation_pb.ts';
 import { countText, percentText, plural } from '../../text/format.ts';
@@ -165,7 +166,7 @@ function StartDialog({ node, headers, scopes, onClose }: StartProps): ReactEleme
     >
       <p>
         The repair covers only the keys that {node} stores. To repair every node, run{' '}
-        <code>kindred repair</code>.
+        <code>{program} repair</code>.
       </p>
       <Field label="Bucket">
         <select value={scope} onChange={({ target }) => setScope(target.value)}>

@@ -5,10 +5,10 @@ import type { BucketSample } from '../../gen/kindred/v1/diagnostic_pb.ts';
 
 const pollMs = 500;
 
-/** Sampling reads from the members' disks, so this query runs only when the page opens or the user asks. */
+/** Sampling reads from the members' disks, so this query runs only when the page opens, the cluster map changes or the user asks. */
 export function useBucketSamples(): UseQueryResult<readonly BucketSample[]> {
   return useQuery({
-    queryKey: ['bucket-samples'],
+    queryKey: ['buckets', 'samples'],
     async queryFn({ signal, client, queryKey }) {
       const byMember = new Map<string, readonly BucketSample[]>();
       let nodeIds: string[] = [];

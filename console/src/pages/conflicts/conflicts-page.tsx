@@ -11,7 +11,7 @@ import { BucketSelect, usePermittedBuckets } from '../../ui/bucket-select.tsx';
 import { Button } from '../../ui/button.tsx';
 import { Field } from '../../ui/field.tsx';
 import { Page } from '../../ui/page.tsx';
-import { Denied, Empty, Loaded } from '../../ui/states.tsx';
+import { Denied, Empty, Loaded, Notice } from '../../ui/states.tsx';
 import { ConflictList } from './conflict-list.tsx';
 import './conflicts.css';
 import { NoConflicts } from './no-conflicts.tsx';
@@ -49,7 +49,7 @@ function ConflictSearch(): ReactElement {
           setScans(scans + 1);
         }}
       >
-        <BucketSelect verb="read" value={bucket} onChange={(name) => setQuery({ bucket: name })} />
+        <BucketSelect verbs={['read']} value={bucket} onChange={(name) => setQuery({ bucket: name })} />
         <Field label="Prefix">
           <input
             placeholder="All keys"
@@ -63,6 +63,11 @@ function ConflictSearch(): ReactElement {
           Scan
         </Button>
       </form>
+      {prefix !== '' && may('read', bucket) && (
+        <Notice tone="neutral">
+          A scan with a prefix skips key groups. To include them, clear the prefix.
+        </Notice>
+      )}
       {may('read', bucket, keyOfText(prefix)) ? (
         <Conflicts
           key={JSON.stringify([bucket, prefix, scans])}

@@ -5,6 +5,7 @@ import type { Attempts, Write } from '../../api/attempts.ts';
 import { keyValue } from '../../api/clients.ts';
 import { keyLabel, keyMessage } from '../../api/keys.ts';
 import { writeTimeoutMs } from '../../api/queries.ts';
+import { requireValue } from '../../api/write-checks.ts';
 import type { Value } from '../../gen/kindred/v1/types_pb.ts';
 import type { LinkedKey } from '../../shell/links.ts';
 import { utf8Of } from '../../text/bytes.ts';
@@ -50,7 +51,11 @@ export function ResolveDialog(props: ResolveProps): ReactElement {
     onWritten(written.context);
     return 'Your decision was stored.';
   };
-  const run = (): Promise<string> => attempts.run([kept?.number, value && utf8Of(value.data)], () => write);
+  const run = (): Promise<string> =>
+    attempts.run([kept?.number, value && utf8Of(value.data)], async () => {
+      if (value !== undefined) await requireValue(target);
+      return write;
+    });
   const discarded = siblings.filter((sibling) => sibling !== kept);
   const action =
     value === undefined ? 'Delete the key' : kept ? `Keep sibling ${kept.number}` : 'Store the merge';

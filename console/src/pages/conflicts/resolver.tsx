@@ -55,7 +55,7 @@ export function Resolver({ target, onRead }: ResolverProps): ReactElement {
         <div className="row">
           {mayInspect && (
             <Link className="button small" href={keyLink('key', target)}>
-              Show the history
+              Show the versions
             </Link>
           )}
           <Button small icon={RefreshCw} onClick={() => confirmDiscard() && void query.refetch()}>

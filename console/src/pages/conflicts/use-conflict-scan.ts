@@ -1,7 +1,7 @@
 import { focusManager } from '@tanstack/react-query';
 import { useEffect, useRef, useState, useSyncExternalStore } from 'react';
 import { keyValue } from '../../api/clients.ts';
-import { keyLabel, keyOfMessage } from '../../api/keys.ts';
+import { keyOfMessage } from '../../api/keys.ts';
 import type { LinkedKey } from '../../shell/links.ts';
 import { keyOfText } from '../../text/bytes.ts';
 
@@ -43,7 +43,7 @@ export function useConflictScan(bucket: string, prefix: string): ConflictScan {
         setState((last) => ({
           ...last,
           fraction,
-          keys: found.length === 0 ? last.keys : sorted([...last.keys, ...found]),
+          keys: found.length === 0 ? last.keys : [...last.keys, ...found],
         }));
       }
       return { status: isDone ? 'done' : 'stopped' };
@@ -59,10 +59,4 @@ export function useConflictScan(bucket: string, prefix: string): ConflictScan {
     stop: () => setState((last) => ({ ...last, status: 'stopped' })),
     resume: () => setState((last) => ({ ...last, status: 'running' })),
   };
-}
-
-/** A scan returns keys in no particular order. */
-function sorted(keys: readonly LinkedKey[]): LinkedKey[] {
-  const labeled = keys.map((key) => ({ key, label: keyLabel(key) }));
-  return labeled.sort((a, b) => a.label.localeCompare(b.label)).map(({ key }) => key);
 }

@@ -1,36 +1,33 @@
 import { Check, Copy } from 'lucide-react';
 import { type ReactElement, useRef, useState } from 'react';
+import { useConnection } from '../../api/connection.ts';
 import { useTopology } from '../../api/queries.ts';
-import { rootUrl } from '../../api/root.ts';
-import { useSession } from '../../api/session.ts';
-import { AccessMode } from '../../gen/kindred/v1/access_pb.ts';
-import { NodeState } from '../../gen/kindred/v1/topology_pb.ts';
-import type { LinkedKey } from '../../shell/links.ts';
 import { Button, Segments } from '../../ui/button.tsx';
 import { Dialog } from '../../ui/dialog.tsx';
 import { Loaded, Notice } from '../../ui/states.tsx';
 import { snippet, type Tool, tools } from './snippets.ts';
+import { mergedOf, type Target } from './writes.ts';
 
 interface CopyDialogProps {
-  readonly address: LinkedKey;
+  readonly target: Target;
   onClose(): void;
 }
 
-export function CopyDialog({ address, onClose }: CopyDialogProps): ReactElement {
+export function CopyDialog({ target: { address, seen }, onClose }: CopyDialogProps): ReactElement {
   const [tool, setTool] = useState<Tool>('curl');
-  const session = useSession().data;
-  const needsToken = session?.mode !== AccessMode.OPEN && session?.identity !== '';
+  const connection = useConnection();
   const isLibrary = tools.indexOf(tool) > tools.indexOf('CLI');
   return (
     <Dialog title="Copy as a command or code" wide onClose={onClose}>
       <Segments<Tool> label="Tool" options={tools} value={tool} onChange={setTool} />
       <Loaded query={useTopology()}>
-        {({ nodes }) => {
-          const endpoint = (nodes.find(({ state }) => state === NodeState.UP) ?? nodes[0])?.address ?? '';
-          const text = snippet(tool, address, { origin: rootUrl, endpoint, needsToken });
+        {() => {
+          if (connection === undefined) return undefined;
+          const { endpoint, needsToken } = connection;
+          const text = snippet(tool, address, connection, mergedOf(seen));
           return (
             <Snippet key={tool} text={text} onClose={onClose}>
-              {`This ${isLibrary ? 'code' : 'command'} reads the key.`}
+              {`This ${isLibrary ? 'program' : 'command'} prints the value.`}
               {isLibrary ? ` Set KINDRED_ENDPOINT to a node's address, such as ${endpoint}.` : ''}
               {needsToken ? ' Set KINDRED_TOKEN to your access token.' : ''}
             </Snippet>

@@ -1,6 +1,8 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import type { ChangeSchema } from '../../gen/kindred/v1/kv_pb.ts';
+import type { MergedValue } from '../../gen/kindred/v1/types_pb.ts';
 import { keyOfText } from '../../text/bytes.ts';
+import { hexOf } from '../../text/values.ts';
 import type { CrdtType } from '../../ui/crdt-tree.tsx';
 
 export type ChangeInit = MessageInitShape<typeof ChangeSchema>;
@@ -29,4 +31,31 @@ export function changeOf({ field, type, text, register, ...draft }: ChangeDraft)
   const number = BigInt(text);
   const isInRange = BigInt.asIntN(64, number) === number && (type !== 'countUp' || number >= 0n);
   return isInRange ? { path, change: { case: type, value: String(number) } } : undefined;
+}
+
+/** A node accepts some changes that store nothing. Returns the reason if `after` shows that this was one of them. */
+export function ignoredChange(
+  { path = [], change }: ChangeInit,
+  before: MergedValue | undefined,
+  after: MergedValue | undefined,
+): string | undefined {
+  const [was, is] = [before, after].map((value) =>
+    path.reduce<MergedValue | undefined>((parent, name) => parent?.fields[name], value),
+  );
+  switch (change?.case) {
+    case 'onceSet': {
+      const members = new Set(is?.onceSet?.members.map((member) => hexOf(member)));
+      const isMissing = change.value.add?.some((member) => !members.has(hexOf(member)));
+      return isMissing ? "this member was removed, and a two-phase set doesn't accept it again" : undefined;
+    }
+    case 'count':
+    case 'countUp':
+    case 'flag':
+      if ((was?.[change.case] ?? is?.[change.case]) !== undefined) return undefined;
+      return change.case === 'flag'
+        ? 'a missing flag already reads as false, so Kindred stores a flag only when you enable it'
+        : 'a missing counter already reads as 0, so Kindred stores a counter only when you add another amount';
+    default:
+      return undefined;
+  }
 }

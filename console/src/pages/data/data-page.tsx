@@ -1,4 +1,4 @@
-/** The Data page. Its URL holds the bucket, the prefix, the group, the view and the selected key. */
+/** The Data page. Its URL holds the bucket, the prefix, the group, the view, the delimiter and the selected key. */
 
 import { Database, Lock, MousePointerClick, Plus, Trash2 } from 'lucide-react';
 import { type ReactElement, useEffect, useMemo, useState } from 'react';
@@ -18,6 +18,7 @@ import { Denied, Empty, Loaded } from '../../ui/states.tsx';
 import { CreateDialog } from './create-dialog.tsx';
 import { DeletePrefixDialog, DeletionProgress } from './delete-prefix-dialog.tsx';
 import type { ListView } from './key-rows.tsx';
+import type { Place } from './rows.ts';
 import type { Scope } from './scope.ts';
 import './data.css';
 import { Filters } from './filters.tsx';
@@ -41,12 +42,19 @@ export function DataPage(): ReactElement {
   const bucket = buckets?.find((candidate) => candidate.name === name);
   const group = params.get('group') ?? '';
   const view = params.get('view') ?? '';
-  const selectedKey = keyOfText(params.get('key') ?? '');
-  const selected = keyText(selectedKey) || undefined;
+  const separator = params.get('delimiter') ?? '';
+  const delimiter = useMemo(() => keyOfText(view === 'list' ? '' : separator || '/'), [view, separator]);
+  const key = params.get('key') ?? '';
+  // In the tree of a whole bucket, the selected key can be in a group that the list isn't limited to.
+  const keyGroup = params.get('keyGroup') ?? '';
+  const selected = useMemo(() => {
+    const within = keyGroup || group;
+    return key === '' ? undefined : { key: keyOfText(key), group: within ? keyOfText(within) : undefined };
+  }, [key, keyGroup, group]);
   const readable = may('read', name) ? [''] : prefixes('read', name).map(keyText);
   const prefix =
     params.get('prefix') ??
-    readable.find((text) => keyOfText(text).every((byte, index) => byte === selectedKey[index])) ??
+    readable.find((text) => keyOfText(text).every((byte, index) => byte === selected?.key[index])) ??
     readable[0] ??
     '';
   const scope: Scope = useMemo(
@@ -54,11 +62,22 @@ export function DataPage(): ReactElement {
     [name, prefix, group],
   );
   function linkWith(changes: Readonly<Record<string, string>>): string {
-    const next = Object.entries({ bucket: name, group, prefix, view, key: selected ?? '', ...changes });
+    const next = Object.entries({
+      bucket: name,
+      group,
+      prefix,
+      view,
+      delimiter: separator,
+      key,
+      keyGroup: 'key' in changes ? '' : keyGroup,
+      ...changes,
+    });
     // An empty prefix stays in the URL if the page would otherwise choose a permitted one.
     const kept = next.filter(([field, text]) => text !== '' || (field === 'prefix' && readable[0] !== ''));
     return `/data?${new URLSearchParams(kept)}`;
   }
+  const linkTo = (place: Place): string =>
+    linkWith({ key: keyText(place.key), keyGroup: group === '' && place.group ? keyText(place.group) : '' });
   const mayCreate = group === '' ? prefixes('write', name).length > 0 : may('write', name);
   const create = bucket !== undefined && mayCreate && (
     <Button variant="primary" icon={Plus} onClick={() => setIsCreating(true)}>
@@ -83,12 +102,14 @@ export function DataPage(): ReactElement {
               bucket={name}
               prefix={prefix}
               group={group}
+              delimiter={view === 'list' ? undefined : separator}
+              onDelimiter={(next) => navigate(linkWith({ delimiter: next }), { replace: true })}
               onBucket={(next) => navigate(`/data?${new URLSearchParams({ bucket: next })}`)}
               onPrefix={(next) => navigate(linkWith({ prefix: next }), { replace: true })}
               onGroup={(next) => navigate(linkWith({ group: next, key: '' }), { replace: true })}
             />
             {bucket !== undefined ? (
-              <Panes bucket={bucket} scope={scope} view={{ selected, isTree: view !== 'list', linkWith }} />
+              <Panes bucket={bucket} scope={scope} view={{ selected, delimiter, linkWith, linkTo }} />
             ) : (
               <MissingBucket name={name} />
             )}
@@ -99,7 +120,7 @@ export function DataPage(): ReactElement {
         <CreateDialog
           scope={scope}
           bucket={bucket}
-          onCreated={({ key }) => navigate(linkWith({ key: keyText(key) }))}
+          onCreated={(address) => navigate(linkTo(address))}
           onClose={() => setIsCreating(false)}
         />
       )}
@@ -151,11 +172,11 @@ function Panes({ bucket, scope, view }: PanesProps): ReactElement {
   const { selected } = view;
   const { may, prefixes } = usePermissions();
   const range = { ...scope, key: scope.prefix };
-  const address = { ...scope, key: keyOfText(selected ?? '') };
+  const address = selected && { bucket: bucket.name, ...selected };
   return (
     <div className="data-panes">
       {may('read', bucket.name, guardedKey(range)) ? (
-        <KeyList key={keyLink('data', range)} scope={scope} view={view} />
+        <KeyList key={`${keyLink('data', range)} ${view.delimiter}`} scope={scope} view={view} />
       ) : (
         <div className="card">
           <Empty icon={Lock} title="Permission denied">
@@ -164,14 +185,14 @@ function Panes({ bucket, scope, view }: PanesProps): ReactElement {
           </Empty>
         </div>
       )}
-      {selected === undefined && (
+      {address === undefined && (
         <div className="card data-placeholder">
           <Empty icon={MousePointerClick} title="Select a key">
             Choose a key from the list to see its value.
           </Empty>
         </div>
       )}
-      {selected !== undefined &&
+      {address !== undefined &&
         (may('read', bucket.name, guardedKey(address)) ? (
           <KeyDetail key={keyLink('data', address)} address={address} bucket={bucket} />
         ) : (

@@ -5,7 +5,8 @@ import { useMutation, useQuery } from '@tanstack/react-query';
 import { type ReactElement, useState } from 'react';
 import { keyValue, operations } from '../../api/clients.ts';
 import { failureOf, sentence } from '../../api/failure.ts';
-import { timeoutMs, writeTimeoutMs } from '../../api/queries.ts';
+import { timeoutMs, useBuckets, writeTimeoutMs } from '../../api/queries.ts';
+import { program } from '../../api/root.ts';
 import { ScanRequest_Content } from '../../gen/kindred/v1/kv_pb.ts';
 import { type LongRunning, LongRunning_State } from '../../gen/kindred/v1/operation_pb.ts';
 import { keyOfText, keyText } from '../../text/bytes.ts';
@@ -27,7 +28,8 @@ export function DeletePrefixDialog({ scope, onStarted, onClose }: ConfirmationPr
   const [typed, setTyped] = useState('');
   const [fraction, setFraction] = useState(0);
   const range = rangeOf(scope);
-  const [prefix, group] = [keyText(range.prefix), keyText(range.group)];
+  const hasHistory = useBuckets().data?.find(({ name }) => name === scope.bucket)?.history !== undefined;
+  const [prefix, group] = [keyText(range.prefix), keyText(scope.group ?? new Uint8Array())];
   const count = useQuery({
     queryKey: ['data-count', scope.bucket, group, prefix],
     // Unlike a dry run, a scan stops when the dialog closes.
@@ -56,7 +58,14 @@ export function DeletePrefixDialog({ scope, onStarted, onClose }: ConfirmationPr
       <p>
         This deletes every key that starts with <code>{prefix}</code> from{' '}
         {group !== '' && `the group ${group} in `}the bucket {scope.bucket}.
-        {group === '' && ' Keys in groups are not affected.'} You can't undo a deletion.
+        {group === '' && ' Keys in groups are not affected.'}{' '}
+        {hasHistory ? (
+          <>
+            To undo it, run <code>{program} revert --prefix</code>.
+          </>
+        ) : (
+          "You can't undo a deletion."
+        )}
       </p>
       {count.isPending && <Meter fraction={fraction}>Counting the keys</Meter>}
       {count.isError && <ErrorState error={count.error} retry={count.refetch} />}

@@ -11,12 +11,16 @@ interface FiltersProps {
   readonly bucket: string;
   readonly prefix: string;
   readonly group: string;
+  /** Undefined for a flat list. */
+  readonly delimiter: string | undefined;
+  onDelimiter(delimiter: string): void;
   onBucket(bucket: string): void;
   onPrefix(prefix: string): void;
   onGroup(group: string): void;
 }
 
-export function Filters({ bucket, prefix, group, onBucket, onPrefix, onGroup }: FiltersProps): ReactElement {
+export function Filters(props: FiltersProps): ReactElement {
+  const { bucket, prefix, group, delimiter, onBucket, onPrefix, onGroup, onDelimiter } = props;
   const { may, prefixes } = usePermissions();
   const mayReadAll = may('read', bucket);
   const groups = useQuery({
@@ -26,7 +30,7 @@ export function Filters({ bucket, prefix, group, onBucket, onPrefix, onGroup }: 
   }).data;
   return (
     <search className="data-filters">
-      <BucketSelect verb="read" value={bucket} onChange={onBucket} />
+      <BucketSelect verbs={['read']} value={bucket} onChange={onBucket} />
       <Filter
         key={`prefix ${bucket}`}
         label="Prefix"
@@ -45,6 +49,15 @@ export function Filters({ bucket, prefix, group, onBucket, onPrefix, onGroup }: 
           onChange={onGroup}
         />
       )}
+      {delimiter !== undefined && (
+        <Filter
+          label="Delimiter"
+          placeholder="/"
+          value={delimiter}
+          suggestions={[':', '.']}
+          onChange={onDelimiter}
+        />
+      )}
     </search>
   );
 }
@@ -55,7 +68,7 @@ async function firstGroups(bucket: string, signal: AbortSignal): Promise<string[
   for await (const { rows } of keyValue.scan(request, { signal })) {
     groups.push(...rows.map(({ key }) => keyText(key?.group ?? new Uint8Array())));
   }
-  return groups.sort();
+  return groups;
 }
 
 interface FilterProps {

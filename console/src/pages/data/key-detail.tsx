@@ -1,5 +1,5 @@
 import { timestampDate } from '@bufbuild/protobuf/wkt';
-import { Clock, KeyRound, Pencil, SearchX, Terminal, Trash2 } from 'lucide-react';
+import { Clock, History, KeyRound, Pencil, SearchX, Terminal, Trash2 } from 'lucide-react';
 import { type ReactElement, useEffect, useRef, useState } from 'react';
 import { Link } from 'wouter';
 import { guardedKey } from '../../api/keys.ts';
@@ -14,7 +14,7 @@ import { ValueView } from '../../ui/value-view.tsx';
 import { CopyDialog } from './copy-dialog.tsx';
 import { CrdtEditor } from './crdt-editor.tsx';
 import { TimeLeft } from './expiry.tsx';
-import { DeleteDialog, EditDialog, TtlDialog } from './key-dialogs.tsx';
+import { DeleteDialog, EditDialog, TtlDialog, versionsOf } from './key-dialogs.tsx';
 import { useKey } from './key-query.ts';
 import type { Target } from './writes.ts';
 
@@ -29,15 +29,17 @@ export function KeyDetail({ address, bucket }: KeyDetailProps): ReactElement {
   const query = useKey(address);
   const { may } = usePermissions();
   const [dialog, setDialog] = useState<{ readonly name: DialogName; readonly target: Target }>();
-  const [result, setResult] = useState<string>();
+  /** The outcome of the last write. It describes only the versions that the key had afterward. */
+  const [result, setResult] = useState<{ readonly text: string; readonly versions: string }>();
   const element = useRef<HTMLElement>(null);
   useEffect(() => {
     // On a narrow screen, this pane is below the list.
     if (matchMedia('(width < 1000px)').matches) element.current?.scrollIntoView({ block: 'nearest' });
   }, []);
   const onWritten = (text?: string): void => {
-    setResult(text);
-    void query.refetch();
+    void query.refetch().then(({ data }) => {
+      setResult(text === undefined || data === undefined ? undefined : { text, versions: versionsOf(data) });
+    });
   };
   const events = { onWritten, onClose: () => setDialog(undefined) };
   return (
@@ -63,7 +65,7 @@ export function KeyDetail({ address, bucket }: KeyDetailProps): ReactElement {
           return (
             <>
               <Actions target={target} onOpen={open} />
-              {result !== undefined && <Notice tone="neutral">{result}</Notice>}
+              {result?.versions === versionsOf(seen) && <Notice tone="neutral">{result.text}</Notice>}
               <Versions target={target} onWritten={onWritten} />
               <Facts state={seen} />
             </>
@@ -75,7 +77,7 @@ export function KeyDetail({ address, bucket }: KeyDetailProps): ReactElement {
       )}
       {dialog?.name === 'ttl' && <TtlDialog target={dialog.target} {...events} />}
       {dialog?.name === 'delete' && <DeleteDialog target={dialog.target} {...events} />}
-      {dialog?.name === 'copy' && <CopyDialog address={address} onClose={events.onClose} />}
+      {dialog?.name === 'copy' && <CopyDialog target={dialog.target} onClose={events.onClose} />}
     </section>
   );
 }
@@ -88,7 +90,8 @@ function Actions({
   onOpen(name: DialogName): void;
 }): ReactElement {
   const { may } = usePermissions();
-  const { address, seen } = target;
+  const { address, bucket, seen } = target;
+  const hasValue = seen.versions.length > 0;
   const mayChange = seen.versions.length === 1 && may('write', address.bucket, guardedKey(address));
   return (
     <div className="row">
@@ -105,9 +108,15 @@ function Actions({
       <Button small icon={Terminal} onClick={() => onOpen('copy')}>
         Copy as
       </Button>
-      {seen.versions.length > 0 && may('delete', address.bucket, guardedKey(address)) && (
+      {bucket.history !== undefined && (
+        <Link className="button small" href={keyLink('key', address)}>
+          <History aria-hidden size={14} />
+          History
+        </Link>
+      )}
+      {(hasValue || bucket.history !== undefined) && may('delete', address.bucket, guardedKey(address)) && (
         <Button small variant="danger" icon={Trash2} onClick={() => onOpen('delete')}>
-          Delete
+          {hasValue ? 'Delete' : 'Purge'}
         </Button>
       )}
     </div>

@@ -1,10 +1,11 @@
 /** The dialogs that change an existing key. `target` is the key's state when the dialog opened, and live updates don't replace it. */
 
+import { timestampMs } from '@bufbuild/protobuf/wkt';
 import { type ReactElement, useMemo, useState } from 'react';
 import { ConflictPolicy } from '../../gen/kindred/v1/bucket_pb.ts';
 import type { GetResponse } from '../../gen/kindred/v1/kv_pb.ts';
 import { keyText } from '../../text/bytes.ts';
-import { isValidTtl, ttlMsOf } from '../../text/ttl.ts';
+import { isValidTtl, ttlMsOf, ttlText } from '../../text/ttl.ts';
 import { Button } from '../../ui/button.tsx';
 import { Notice } from '../../ui/states.tsx';
 import { ValueView } from '../../ui/value-view.tsx';
@@ -23,7 +24,7 @@ const consequences: Readonly<Record<number, string>> = {
 };
 
 /** Identifies the versions of a key. Its context can change without a write. */
-function versionsOf({ versions, revision }: GetResponse): string {
+export function versionsOf({ versions, revision }: GetResponse): string {
   const dots = versions.map(({ dot }) => `${dot?.replica}.${dot?.epoch}.${dot?.counter}`);
   return `${revision} ${dots}`;
 }
@@ -51,8 +52,9 @@ export function EditDialog(props: KeyDialogProps & { readonly current: GetRespon
       {versionsOf(current) !== versionsOf(target.seen) && (
         <>
           <Notice tone="warning">
-            This key {newer === undefined ? 'was deleted or expired' : 'changed'} after you started editing.{' '}
-            {consequences[target.bucket.conflictPolicy]}
+            {newer === undefined
+              ? "This key was deleted or expired after you started editing. To create it again with the bucket's default TTL, replace that change."
+              : `This key changed after you started editing. ${consequences[target.bucket.conflictPolicy]}`}
           </Notice>
           {siblings.length === 0 && (
             <>
@@ -70,19 +72,25 @@ export function EditDialog(props: KeyDialogProps & { readonly current: GetRespon
   );
 }
 
+function timeLeftText({ versions: [version] }: GetResponse): string {
+  if (version?.expireTime === undefined) return '';
+  return ttlText(1000 * Math.max(1, Math.round((timestampMs(version.expireTime) - Date.now()) / 1000)));
+}
+
 export function TtlDialog({ target, ...events }: KeyDialogProps): ReactElement {
-  const [ttl, setText] = useState('');
+  const [initial] = useState(() => timeLeftText(target.seen));
+  const [ttl, setText] = useState(initial);
   return (
     <WriteDialog
       title="Set the TTL"
       action="Save"
       inputs={[ttl]}
-      prepare={isValidTtl(ttl) ? () => setTtl(target, ttlMsOf(ttl)) : undefined}
+      prepare={ttl !== initial && isValidTtl(ttl) ? () => setTtl(target, ttlMsOf(ttl)) : undefined}
       {...events}
     >
       <p>
         Kindred deletes <code>{keyText(target.address.key)}</code> when the TTL runs out. To keep the key
-        permanently, leave the field empty.
+        permanently, clear the field.
       </p>
       <TtlField value={ttl} placeholder="Never expires" onChange={setText} />
     </WriteDialog>
@@ -90,21 +98,36 @@ export function TtlDialog({ target, ...events }: KeyDialogProps): ReactElement {
 }
 
 export function DeleteDialog({ target, ...events }: KeyDialogProps): ReactElement {
-  const { length } = target.seen.versions;
+  const { address, bucket, seen } = target;
+  const { length } = seen.versions;
+  const hasHistory = bucket.history !== undefined;
+  // Only its history is left of a key without a value.
+  const [purge, setPurge] = useState(length === 0);
   return (
     <WriteDialog
       title="Delete this key?"
-      action="Delete"
+      action={purge ? 'Delete and purge' : 'Delete'}
       destructive
-      inputs={[]}
-      prepare={() => deleteKey(target)}
+      inputs={[purge]}
+      prepare={() => deleteKey(target, purge)}
       {...events}
     >
       <p>
-        This deletes <code>{keyText(target.address.key)}</code>
-        {length > 1 && ` and its ${length} siblings`} from the bucket {target.bucket.name}. You can't undo a
-        deletion.
+        This deletes <code>{keyText(address.key)}</code>
+        {length > 1 && ` and its ${length} siblings`} from the bucket {bucket.name}.{' '}
+        {hasHistory && !purge ? "You can restore it from the key's history." : "You can't undo this."}
       </p>
+      {hasHistory && (
+        <label className="row">
+          <input
+            type="checkbox"
+            checked={purge}
+            disabled={length === 0}
+            onChange={(event) => setPurge(event.target.checked)}
+          />
+          Also purge the history, which erases all earlier values
+        </label>
+      )}
     </WriteDialog>
   );
 }

@@ -1,14 +1,15 @@
 import { RefreshCw } from 'lucide-react';
-import type { ReactElement } from 'react';
+import { type ReactElement, useEffect, useMemo, useState } from 'react';
 import { useLocation } from 'wouter';
-import { failureOf } from '../../api/failure.ts';
-import { percentText, plural } from '../../text/format.ts';
+import { listText, plural } from '../../text/format.ts';
 import { Badge, type Tone } from '../../ui/badge.tsx';
-import { Button, IconButton, Segments } from '../../ui/button.tsx';
+import { IconButton, Segments } from '../../ui/button.tsx';
 import { Empty, ErrorState, Loading } from '../../ui/states.tsx';
-import type { Listing } from './key-listing.ts';
+import { type Level, rootId } from './key-listing.ts';
 import { KeyRows, type ListView } from './key-rows.tsx';
+import { treeLines } from './key-tree.ts';
 import type { LiveState } from './live-updates.ts';
+import { foldersOf } from './rows.ts';
 import type { Scope } from './scope.ts';
 import { useListing } from './use-listing.ts';
 
@@ -27,97 +28,79 @@ const liveBadges: Readonly<Record<LiveState, readonly [Tone, string]>> = {
 
 export function KeyList({ scope, view }: KeyListProps): ReactElement {
   const [, navigate] = useLocation();
-  const { keys, listing, live } = useListing(scope);
+  const { delimiter, selected } = view;
+  const { keys, levels, live } = useListing(scope, delimiter);
+  const [opened, setOpened] = useState<ReadonlyMap<string, boolean>>(new Map());
+  useEffect(() => {
+    if (selected === undefined) return;
+    const enclosing = foldersOf(selected, { group: scope.group, key: scope.prefix }, delimiter);
+    setOpened((last) => new Map([...last, ...enclosing.map((id) => [id, true] as const)]));
+  }, [selected, scope, delimiter]);
+  const lines = useMemo(() => treeLines(levels, opened, scope.group), [levels, opened, scope]);
+  useEffect(() => {
+    keys?.show(lines.flatMap((line) => (line.kind === 'row' && line.isOpen ? line.row : [])));
+  }, [keys, lines]);
+  const top = levels.get(rootId);
   const [tone, liveText] = liveBadges[live];
-  const count = listing?.rows.length ?? 0;
-  const isAll = listing?.isComplete === true && !listing.hasUnlistedChanges;
   return (
     <section className="card data-list" aria-label="Keys">
       <div className="data-list-header">
-        <h2>{count === 0 ? 'Keys' : `${plural(count, 'key')}${isAll ? '' : ' loaded'}`}</h2>
+        <h2>{headingOf(top)}</h2>
         <Badge tone={tone}>{liveText}</Badge>
         <Segments
           label="Show the keys as"
           options={['Tree', 'List']}
-          value={view.isTree ? 'Tree' : 'List'}
+          value={delimiter.length > 0 ? 'Tree' : 'List'}
           onChange={(name) =>
             navigate(view.linkWith({ view: name === 'List' ? 'list' : '' }), { replace: true })
           }
         />
         <IconButton icon={RefreshCw} label="Reload the keys" onClick={() => keys?.reload()} />
       </div>
-      {listing !== undefined && count > 0 ? (
-        <KeyRows rows={listing.rows} isAll={isAll} view={view} />
+      {top !== undefined && top.rows.length > 0 ? (
+        <KeyRows
+          lines={lines}
+          view={view}
+          onOpen={(id, isOpen) => setOpened(new Map(opened).set(id, isOpen))}
+          onMore={(id) => keys?.loadMore(id)}
+          onRetry={() => keys?.reload()}
+        />
       ) : (
         <div className="data-rows">
-          <NoRows scope={scope} listing={listing} retry={() => keys?.reload()} />
+          <NoRows scope={scope} level={top} retry={() => keys?.reload()} />
         </div>
       )}
-      <div className="data-list-footer">
-        <Footer scope={scope} listing={listing} retry={() => keys?.reload()} />
-        {count > 0 && !listing?.isComplete && (
-          <Button small onClick={() => keys?.loadMore()}>
-            Load more
-          </Button>
-        )}
-      </div>
+      <p className="data-list-footer">
+        The keys are listed in byte order.
+        {scope.group === undefined &&
+          (scope.prefix.length === 0 ? ' Key groups come last.' : ' A prefix skips key groups.')}
+      </p>
     </section>
   );
 }
 
-interface StatusProps {
+function headingOf(level: Level | undefined): string {
+  if (level === undefined || level.rows.length === 0) return 'Keys';
+  const counts = Map.groupBy(level.rows, ({ isFolder }) => (isFolder ? 'folder' : 'key'));
+  const text = listText([...counts].sort().map(([noun, rows]) => plural(rows.length, noun)));
+  return level.isComplete ? text : `${text} loaded`;
+}
+
+interface NoRowsProps {
   readonly scope: Scope;
-  readonly listing: Listing | undefined;
+  readonly level: Level | undefined;
   retry(): unknown;
 }
 
-function NoRows({ scope, listing, retry }: StatusProps): ReactElement {
-  if (listing?.error !== undefined) return <ErrorState error={listing.error} retry={retry} />;
-  if (!listing?.isComplete) return <Loading />;
+function NoRows({ scope, level, retry }: NoRowsProps): ReactElement {
+  if (level?.error !== undefined) return <ErrorState error={level.error} retry={retry} />;
+  if (!level?.isComplete) return <Loading />;
   const place = scope.group === undefined ? 'bucket' : 'group';
+  const subject = scope.group === undefined ? 'outside of a group' : 'in this group';
   return (
     <Empty title="No keys found">
-      {scope.prefix.length > 0 ? `No key in this ${place} has this prefix.` : `This ${place} has no keys`}
-      {scope.prefix.length === 0 && (scope.group === undefined ? ' outside of groups.' : '.')} New keys appear
-      here as they are written.
+      {scope.prefix.length > 0 ? `No key ${subject} has this prefix.` : `This ${place} has no keys.`} New keys
+      appear here as they are written.
     </Empty>
-  );
-}
-
-function Footer({ scope, listing, retry }: StatusProps): ReactElement {
-  const reload = (
-    <Button small onClick={retry}>
-      Reload
-    </Button>
-  );
-  if (listing?.error !== undefined && listing.rows.length > 0) {
-    return (
-      <>
-        <span role="alert" className="data-problem">
-          {failureOf(listing.error).message}
-        </span>
-        {reload}
-      </>
-    );
-  }
-  if (listing?.isLoading && !listing.isComplete) {
-    return (
-      <>
-        <span>Scanned {percentText(listing.fraction)} of the bucket</span>
-        <progress aria-label="Scan progress" value={listing.fraction} />
-      </>
-    );
-  }
-  if (listing?.hasUnlistedChanges) {
-    return (
-      <>
-        <span>More keys have changed than this list shows.</span>
-        {reload}
-      </>
-    );
-  }
-  const isSample = scope.group === undefined && listing?.isComplete === false;
-  return (
-    <span>{isSample ? 'This is a sorted sample of the keys.' : 'The keys are listed in byte order.'}</span>
   );
 }

@@ -1,10 +1,10 @@
 import { create } from '@bufbuild/protobuf';
 import { Code, ConnectError } from '@connectrpc/connect';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { GetResponse_State, ScanResponseSchema } from '../../gen/kindred/v1/kv_pb.ts';
 import { type KeyChange, KeyChangeSchema, WatchResponseSchema } from '../../gen/kindred/v1/watch_pb.ts';
 import { bytesOf, keyText } from '../../text/bytes.ts';
-import { KeyListing, type Listing, maxAddedRows } from './key-listing.ts';
+import { KeyListing, type Levels, pageSize, rootId } from './key-listing.ts';
 import { LiveUpdates, maxChangesPerSecond } from './live-updates.ts';
 
 const scope = { bucket: 'b', prefix: new Uint8Array(), group: undefined };
@@ -15,62 +15,70 @@ function change(key: string, isDeleted = false): KeyChange {
   return create(KeyChangeSchema, { key: { key: bytesOf(key) }, state });
 }
 
-/** Each scan returns the next list of keys. */
-function listingOf(...scans: string[][]): { keys: KeyListing; last(): Listing; names(): string[] } {
-  const published: Listing[] = [];
-  async function* scan() {
-    const rows = (await Promise.resolve(scans.shift()))?.map((key) => ({
-      key: { key: bytesOf(key) },
-      result: found,
-    }));
-    yield create(ScanResponseSchema, { rows: rows ?? [], done: true });
+/** Lists `stored`, which the test may change. Names that end with a slash are folders. */
+function listingOf(stored: string[]): { keys: KeyListing; limits: number[]; names(): string[] | undefined } {
+  let levels: Levels | undefined;
+  const limits: number[] = [];
+  async function* scan({ limit, resumeToken }: { limit?: bigint; resumeToken?: Uint8Array }) {
+    limits.push(Number(limit));
+    const after = keyText(resumeToken ?? new Uint8Array());
+    const rest = await Promise.resolve(stored.filter((key) => key > after).sort());
+    const page = rest.slice(0, Number(limit));
+    yield create(ScanResponseSchema, {
+      rows: page.map((key) => ({ key: { key: bytesOf(key) }, result: found, folder: key.endsWith('/') })),
+      resumeToken: bytesOf(page.at(-1) ?? after),
+      done: page.length === rest.length,
+    });
   }
-  const keys = new KeyListing(scope, scan, new AbortController().signal, (next) => published.push(next));
-  const last = (): Listing => published.at(-1) as Listing;
-  return { keys, last, names: () => last().rows.map(({ key }) => keyText(key)) };
+  const { signal } = new AbortController();
+  const keys = new KeyListing({
+    scope,
+    delimiter: bytesOf('/'),
+    scan,
+    signal,
+    publish: (next) => (levels = next),
+  });
+  keys.show([]);
+  const names = (): string[] | undefined => {
+    const level = levels?.get(rootId);
+    return level?.isLoading === false ? level.rows.map(({ key }) => keyText(key)) : undefined;
+  };
+  return { keys, limits, names };
 }
 
-test.for(['loadMore', 'reload'] as const)(
-  'changes during %s take precedence over its rows',
-  async (method) => {
-    const { keys, names } = listingOf(['a', 'b']);
-    const loading = keys[method]();
-    keys.apply([change('a', true), change('new')]);
-    await loading;
-    expect(names()).toEqual(['b', 'new']);
-  },
-);
-
-test('a reload during a scan runs afterward, and drops the keys that are gone', async () => {
-  const { keys, names } = listingOf(['a', 'b'], ['b']);
-  await Promise.all([keys.loadMore(), keys.reload()]);
-  expect(names()).toEqual(['b']);
+test('changes during a scan take precedence over its rows', async () => {
+  const stored = ['a', 'b'];
+  const { keys, names } = listingOf(stored);
+  stored[0] = 'new';
+  keys.apply([change('a', true), change('new')]);
+  await expect.poll(names).toEqual(['b', 'new']);
 });
 
-test('adds a bounded number of new keys, and says that there are more', async () => {
-  const { keys, last } = listingOf([]);
-  const loading = keys.loadMore();
-  keys.apply(Array.from({ length: 1000 }, (_, index) => change(`k${index}`)));
-  await loading;
-  expect(last().rows).toHaveLength(maxAddedRows);
-  expect(last().hasUnlistedChanges).toBe(true);
+test('a change scans again only if it may add or remove a loaded row', async () => {
+  const stored = ['a/', 'b'];
+  const { keys, limits, names } = listingOf(stored);
+  await expect.poll(names).toEqual(stored);
+  vi.useFakeTimers();
+  keys.apply([change('a/new'), change('b')]);
+  vi.runAllTimers();
+  vi.useRealTimers();
+  expect(limits).toHaveLength(1);
+  stored.shift();
+  keys.apply([change('a/new', true)]);
+  await expect.poll(names).toEqual(['b']);
 });
 
-test('repeated reloads of a long list do not read more and more keys', async () => {
-  const limits: number[] = [];
-  async function* scan({ limit }: { limit?: bigint }) {
-    limits.push(await Promise.resolve(Number(limit)));
-    const row = (_: unknown, index: number) => ({ key: { key: bytesOf(`k${index}`) }, result: found });
-    yield create(ScanResponseSchema, { rows: Array.from({ length: Number(limit) }, row) });
-  }
-  const keys = new KeyListing(scope, scan, new AbortController().signal, () => undefined);
-  await keys.loadMore();
-  await keys.reload();
-  await keys.reload();
-  expect(limits).toEqual([100, 100, 100]);
+test('a reload keeps the loaded pages, and reads no more than them', async () => {
+  const stored = Array.from({ length: 3 * pageSize }, (_, index) => `k${1000 + index}`);
+  const { keys, limits, names } = listingOf(stored);
+  await expect.poll(names).toEqual(stored.slice(0, pageSize));
+  keys.reload();
   // A request for more keys during a reload isn't dropped.
-  await Promise.all([keys.reload(), keys.loadMore()]);
-  expect(limits).toHaveLength(5);
+  keys.loadMore(rootId);
+  await expect.poll(names).toEqual(stored.slice(0, 2 * pageSize));
+  keys.reload();
+  await expect.poll(names).toEqual(stored.slice(0, 2 * pageSize));
+  expect(limits).toEqual([pageSize, pageSize, pageSize, 2 * pageSize]);
 });
 
 type Step = { changes?: KeyChange[]; gap?: boolean; synced?: boolean } | ConnectError;

@@ -1,192 +1,194 @@
-/** The keys that the Data page lists. Scan loads them one page at a time, and Watch keeps them up to date. */
+/** The keys that the Data page lists. Scan loads each open folder in order, one page at a time, and Watch keeps it up to date. */
 
-import type { Timestamp } from '@bufbuild/protobuf/wkt';
 import { type Client, Code, ConnectError } from '@connectrpc/connect';
-import {
-  type GetResponse,
-  GetResponse_State,
-  type KeyValueService,
-  ScanRequest_Content,
-} from '../../gen/kindred/v1/kv_pb.ts';
-import type { Key } from '../../gen/kindred/v1/types_pb.ts';
+import { type KeyValueService, ScanRequest_Content } from '../../gen/kindred/v1/kv_pb.ts';
 import type { KeyChange } from '../../gen/kindred/v1/watch_pb.ts';
-import { hexOf } from '../../text/values.ts';
+import { foldersOf, type Place, type Row, rowOf } from './rows.ts';
 import { rangeOf, type Scope } from './scope.ts';
 
-export interface Row {
-  /** The key in hex, which sorts in byte order. */
-  readonly id: string;
-  readonly key: Uint8Array;
-  readonly versions: number;
-  readonly isCrdt: boolean;
-  readonly expireTime: Timestamp | undefined;
-  /** When the watch last reported a change, or 0. */
-  readonly changedAt: number;
-}
-
-export interface Listing {
-  /** Sorted in byte order. */
+/** The loaded rows of one folder, or of the whole scope. */
+export interface Level {
   readonly rows: readonly Row[];
-  readonly isLoading: boolean;
   readonly isComplete: boolean;
-  /** The fraction of the bucket that has been scanned. */
-  readonly fraction: number;
-  /** Whether the watch reported more unlisted keys than the list adds. */
-  readonly hasUnlistedChanges: boolean;
+  readonly isLoading: boolean;
   readonly error: unknown;
 }
 
-/** The first page is small, so that it appears quickly. */
-export const pageSize = 100;
-const laterPageSize = 1000;
-export const maxAddedRows = 100;
-/** A reload starts over with this many rows if the user has loaded more. */
-const maxReloadedRows = 2000;
-const publishEveryMs = 200;
+/** The levels, by the ID of their folder. */
+export type Levels = ReadonlyMap<string, Level>;
+
+export const rootId = '';
+export const pageSize = 500;
+/** A burst of changes causes one render and at most one scan of each level in this time. */
+const batchMs = 250;
+
+interface ListingParts {
+  readonly scope: Scope;
+  /** Empty for a flat list. */
+  readonly delimiter: Uint8Array;
+  readonly scan: Client<typeof KeyValueService>['scan'];
+  readonly signal: AbortSignal;
+  publish(levels: Levels): void;
+}
 
 export class KeyListing {
-  readonly #scope: Scope;
-  readonly #scan: Client<typeof KeyValueService>['scan'];
-  readonly #signal: AbortSignal;
-  readonly #publish: (listing: Listing) => void;
-  #scanned = new Map<string, Row>();
-  /** The keys that only the watch has reported. */
-  #added = new Map<string, Row>();
-  /** The changes that arrived during the current scan. They take precedence over its rows. */
-  #concurrent: Map<string, Row> | undefined;
-  #resumeToken: Uint8Array = new Uint8Array();
-  #status: Omit<Listing, 'rows' | 'isLoading'> = {
-    isComplete: false,
-    fraction: 0,
-    hasUnlistedChanges: false,
-    error: undefined,
-  };
-  #needsReload = false;
-  #needsMore = false;
+  readonly #parts: ListingParts;
+  readonly #root: Place;
+  readonly #levels = new Map<string, LevelLoader>();
   #timer: ReturnType<typeof setTimeout> | undefined;
 
-  constructor(
-    scope: Scope,
-    scan: Client<typeof KeyValueService>['scan'],
-    signal: AbortSignal,
-    publish: (listing: Listing) => void,
-  ) {
-    this.#scope = scope;
-    this.#scan = scan;
-    this.#signal = signal;
-    this.#publish = publish;
+  constructor(parts: ListingParts) {
+    this.#parts = parts;
+    this.#root = { group: parts.scope.group, key: parts.scope.prefix };
   }
 
-  /** Loads the next page, after any running scan. A failure is published as `error`. */
-  async loadMore(): Promise<void> {
-    this.#needsMore = this.#concurrent !== undefined;
-    if (!this.#needsMore && !this.#status.isComplete) await this.#load(false);
+  /** Loads the top level and these folders, and forgets all others. */
+  show(folders: readonly Row[]): void {
+    const places = new Map([[rootId, this.#root], ...folders.map((row) => [row.id, row] as const)]);
+    for (const [id, level] of this.#levels) {
+      if (places.has(id)) continue;
+      level.close();
+      this.#levels.delete(id);
+    }
+    for (const [id, place] of places) {
+      if (this.#levels.has(id)) continue;
+      const level = new LevelLoader(this.#parts, place, () => this.#publish());
+      this.#levels.set(id, level);
+      level.loadMore();
+    }
   }
 
-  /** Reads the listed pages again, and replaces them at once. It waits for a running scan, so that a slow scan can finish. */
-  async reload(): Promise<void> {
-    this.#needsReload = this.#concurrent !== undefined;
-    if (!this.#needsReload) await this.#load(true);
+  loadMore(id: string): void {
+    this.#levels.get(id)?.loadMore();
+  }
+
+  /** Reads every loaded row again. */
+  reload(): void {
+    for (const level of this.#levels.values()) level.reload();
   }
 
   apply(changes: readonly KeyChange[]): void {
     for (const { key, state } of changes) {
-      const row = rowOf(key, state, Date.now());
-      this.#concurrent?.set(row.id, row);
-      this.#place(row);
+      const row = { ...rowOf(key, state), changedAt: Date.now() };
+      const path = [rootId, ...foldersOf(row, this.#root, this.#parts.delimiter)];
+      for (const [depth, id] of path.entries()) this.#levels.get(id)?.apply(row, path[depth + 1]);
     }
-    this.#timer ??= setTimeout(() => this.#flush(), publishEveryMs);
+    this.#timer ??= setTimeout(() => {
+      this.#timer = undefined;
+      for (const level of this.#levels.values()) level.catchUp();
+      this.#publish();
+    }, batchMs);
   }
 
-  #place(row: Row): void {
-    const rows = this.#scanned.has(row.id) ? this.#scanned : this.#added;
-    if (row.versions === 0) rows.delete(row.id);
-    else if (rows.has(row.id) || rows.size < maxAddedRows) rows.set(row.id, row);
-    else this.#status = { ...this.#status, hasUnlistedChanges: true };
+  #publish(): void {
+    if (this.#parts.signal.aborted) return;
+    this.#parts.publish(new Map([...this.#levels].map(([id, { level }]) => [id, level])));
+  }
+}
+
+class LevelLoader {
+  readonly #parts: ListingParts;
+  readonly #place: Place;
+  readonly #publish: () => void;
+  readonly #closed = new AbortController();
+  #rows = new Map<string, Row>();
+  /** The times of the changes that the next scan will show. */
+  #changedAt = new Map<string, number>();
+  #lastId = '';
+  #resumeToken: Uint8Array = new Uint8Array();
+  #rowsWanted = 0;
+  #isComplete = false;
+  #isLoading = false;
+  #isStale = false;
+  #error: unknown;
+
+  constructor(parts: ListingParts, place: Place, publish: () => void) {
+    this.#parts = parts;
+    this.#place = place;
+    this.#publish = publish;
   }
 
-  async #load(fromStart: boolean): Promise<void> {
-    const concurrent = new Map<string, Row>();
-    this.#concurrent = concurrent;
-    this.#status = { ...this.#status, error: undefined };
-    this.#flush();
+  get level(): Level {
+    const rows = [...this.#rows.values()];
+    return { rows, isComplete: this.#isComplete, isLoading: this.#isLoading, error: this.#error };
+  }
+
+  close(): void {
+    this.#closed.abort();
+  }
+
+  loadMore(): void {
+    this.#rowsWanted = this.#rows.size + pageSize;
+    void this.#load();
+  }
+
+  reload(): void {
+    this.#isStale = true;
+    void this.#load();
+  }
+
+  catchUp(): void {
+    if (this.#isStale) void this.#load();
+  }
+
+  /** `folderId` is the row of this level that encloses the key, if there is one. Only a scan adds rows and removes folders. */
+  apply(row: Row, folderId: string | undefined): void {
+    const id = folderId ?? row.id;
+    const [isListed, exists] = [this.#rows.has(id), row.versions > 0];
+    if (isListed && exists && folderId === undefined) this.#rows.set(id, row);
+    if (isListed && !exists && folderId === undefined) this.#rows.delete(id);
+    const isLoaded = this.#isComplete || id < this.#lastId;
+    const isNew = !isListed && exists && isLoaded;
+    if (isNew && this.#changedAt.size < pageSize) this.#changedAt.set(id, row.changedAt);
+    // A deletion can empty a folder or make room for the next row, and a running scan may have read the earlier state.
+    if (isNew || (isListed && !exists) || this.#isLoading) this.#isStale = true;
+  }
+
+  /** Runs one scan at a time, so that a slow one can finish. A failure is published as `error`. */
+  async #load(): Promise<void> {
+    const signal = AbortSignal.any([this.#parts.signal, this.#closed.signal]);
+    if (this.#isLoading || signal.aborted) return;
+    const [wanted, fromStart] = [this.#rowsWanted, this.#isStale];
+    [this.#isLoading, this.#isStale, this.#error] = [true, false, undefined];
+    this.#publish();
     try {
-      await (fromStart ? this.#scanAgain(concurrent) : this.#scanNextPage(concurrent));
+      await this.#scan(wanted, fromStart, signal);
     } catch (error) {
-      this.#status = { ...this.#status, error };
+      this.#error = error;
     }
-    this.#concurrent = undefined;
-    this.#flush();
-    if (this.#needsMore && !this.#signal.aborted) await this.loadMore();
-    if (this.#needsReload && !this.#signal.aborted) await this.reload();
+    this.#isLoading = false;
+    this.#publish();
+    if (this.#rowsWanted > wanted) void this.#load();
+    else if (this.#isStale) setTimeout(() => this.catchUp(), batchMs);
   }
 
-  async #scanNextPage(concurrent: ReadonlyMap<string, Row>): Promise<void> {
-    const limit = this.#resumeToken.length === 0 ? pageSize : laterPageSize;
-    for await (const { rows, resumeToken, ...status } of this.#pages(this.#resumeToken, limit)) {
-      for (const scanned of rows) {
-        const row = concurrent.get(scanned.id) ?? scanned;
-        if (row.versions === 0) continue;
-        (this.#added.has(row.id) ? this.#added : this.#scanned).set(row.id, row);
-      }
-      this.#resumeToken = resumeToken;
-      this.#status = { ...this.#status, ...status };
-      this.#flush();
+  async #scan(wanted: number, fromStart: boolean, signal: AbortSignal): Promise<void> {
+    const { scope, delimiter, scan } = this.#parts;
+    const rows = fromStart ? new Map<string, Row>() : this.#rows;
+    if (!fromStart && (this.#isComplete || rows.size >= wanted)) return;
+    const request = {
+      range: rangeOf({ bucket: scope.bucket, group: this.#place.group, prefix: this.#place.key }),
+      delimiter,
+      content: ScanRequest_Content.VERSIONS,
+      options: { omitData: true },
+      resumeToken: fromStart ? new Uint8Array() : this.#resumeToken,
+      limit: BigInt(wanted - rows.size),
+    };
+    const found: Row[] = [];
+    let last: { readonly resumeToken: Uint8Array; readonly done: boolean } | undefined;
+    for await (const response of scan(request, { signal })) {
+      found.push(...response.rows.map(({ key, result, folder }) => rowOf(key, result, folder)));
+      last = response;
     }
-  }
-
-  async #scanAgain(concurrent: ReadonlyMap<string, Row>): Promise<void> {
-    // A complete list gets room for new keys, so that it stays complete.
-    const room = this.#status.isComplete ? this.#added.size + pageSize : 0;
-    const limit = Math.min(Math.max(pageSize, this.#scanned.size + room), maxReloadedRows);
-    const scanned = new Map<string, Row>();
-    let last: Page | undefined;
-    for await (last of this.#pages(new Uint8Array(), limit)) {
-      for (const row of last.rows) scanned.set(row.id, row);
+    if (last === undefined) throw new ConnectError('the scan ended without a response', Code.Unavailable);
+    for (const row of found) {
+      const changedAt = this.#changedAt.get(row.id) ?? this.#rows.get(row.id)?.changedAt ?? 0;
+      rows.set(row.id, { ...row, changedAt });
     }
-    const { resumeToken, isComplete, fraction } = last as Page;
-    this.#scanned = scanned;
-    this.#added = new Map();
-    this.#resumeToken = resumeToken;
-    this.#status = { isComplete, fraction, hasUnlistedChanges: false, error: undefined };
-    for (const row of concurrent.values()) this.#place(row);
+    this.#changedAt = new Map();
+    this.#rows = rows;
+    this.#lastId = found.at(-1)?.id ?? this.#lastId;
+    this.#resumeToken = last.resumeToken;
+    this.#isComplete = last.done;
   }
-
-  async *#pages(resumeToken: Uint8Array, limit: number): AsyncGenerator<Page> {
-    const range = rangeOf(this.#scope);
-    const content = ScanRequest_Content.VERSIONS;
-    const request = { range, content, options: { omitData: true }, resumeToken, limit: BigInt(limit) };
-    let isEmpty = true;
-    for await (const response of this.#scan(request, { signal: this.#signal })) {
-      isEmpty = false;
-      yield {
-        rows: response.rows.map(({ key, result }) => rowOf(key, result, 0)),
-        resumeToken: response.resumeToken,
-        isComplete: response.done,
-        fraction: response.progress?.fraction ?? 0,
-      };
-    }
-    if (isEmpty) throw new ConnectError('the scan ended without a response', Code.Unavailable);
-  }
-
-  #flush(): void {
-    clearTimeout(this.#timer);
-    this.#timer = undefined;
-    if (this.#signal.aborted) return;
-    const rows = [...this.#added.values(), ...this.#scanned.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
-    this.#publish({ ...this.#status, rows, isLoading: this.#concurrent !== undefined });
-  }
-}
-
-interface Page extends Pick<Listing, 'rows' | 'isComplete' | 'fraction'> {
-  readonly resumeToken: Uint8Array;
-}
-
-function rowOf(address: Key | undefined, state: GetResponse | undefined, changedAt: number): Row {
-  // Copy the key, so that the row doesn't keep the whole response in memory.
-  const key = (address?.groupKey ?? address?.key ?? new Uint8Array()).slice();
-  const versions = state === undefined || state.state === GetResponse_State.ABSENT ? [] : state.versions;
-  const only = versions.length === 1 ? versions[0] : undefined;
-  const isCrdt = only?.body.case === 'merged';
-  return { id: hexOf(key), key, versions: versions.length, isCrdt, expireTime: only?.expireTime, changedAt };
 }

@@ -2,46 +2,37 @@
 
 import { useVirtualizer } from '@tanstack/react-virtual';
 import { ChevronDown, ChevronRight, KeyRound, ListFilter } from 'lucide-react';
-import { type KeyboardEvent, type ReactElement, useEffect, useMemo, useRef, useState } from 'react';
+import { type KeyboardEvent, type ReactElement, useRef } from 'react';
 import { Link } from 'wouter';
-import { keyOfText, keyText } from '../../text/bytes.ts';
-import { countText } from '../../text/format.ts';
-import { hexOf } from '../../text/values.ts';
+import { failureOf } from '../../api/failure.ts';
+import { keyLabel } from '../../api/keys.ts';
+import { keyText } from '../../text/bytes.ts';
 import { Badge } from '../../ui/badge.tsx';
 import { TimeLeft } from './expiry.tsx';
-import type { Row } from './key-listing.ts';
-import { type FolderLine, foldersOf, type KeyLine, keyLine, type TreeLine, treeLines } from './key-tree.ts';
+import type { MoreLine, RowLine, TreeLine } from './key-tree.ts';
+import { idOf, type Place } from './rows.ts';
 
 export interface ListView {
-  /** The selected key, as text. */
-  readonly selected: string | undefined;
-  readonly isTree: boolean;
+  readonly selected: Place | undefined;
+  /** Empty for a flat list. */
+  readonly delimiter: Uint8Array;
   /** Returns the page's URL with some parameters changed. */
   linkWith(changes: Readonly<Record<string, string>>): string;
+  linkTo(key: Place): string;
 }
 
 interface KeyRowsProps {
-  readonly rows: readonly Row[];
-  /** Whether the rows are all the keys in the range. */
-  readonly isAll: boolean;
+  readonly lines: readonly TreeLine[];
   readonly view: ListView;
+  onOpen(id: string, isOpen: boolean): void;
+  onMore(levelId: string): void;
+  onRetry(): void;
 }
 
 const rowHeight = 36;
 const indentedLevelsMax = 8;
 
-export function KeyRows({ rows, isAll, view }: KeyRowsProps): ReactElement {
-  const { selected, isTree } = view;
-  const [opened, setOpened] = useState<ReadonlyMap<string, boolean>>(new Map());
-  useEffect(() => {
-    const key = keyOfText(selected ?? '');
-    const enclosing = foldersOf({ id: hexOf(key), key }).map((id) => [id, true] as const);
-    setOpened((last) => new Map([...last, ...enclosing]));
-  }, [selected]);
-  const lines = useMemo(
-    () => (isTree ? treeLines(rows, opened) : rows.map((row) => keyLine(row))),
-    [rows, opened, isTree],
-  );
+export function KeyRows({ lines, view, onOpen, ...events }: KeyRowsProps): ReactElement {
   const scroller = useRef<HTMLDivElement>(null);
   const virtualizer = useVirtualizer({
     count: lines.length,
@@ -57,16 +48,13 @@ export function KeyRows({ rows, isAll, view }: KeyRowsProps): ReactElement {
           const left = 22 * Math.min(line.depth, indentedLevelsMax);
           return (
             <li key={line.id} style={{ top: start, left, height: rowHeight }}>
-              {line.kind === 'key' ? (
-                <KeyLink line={line} view={view} />
-              ) : (
-                <Folder
-                  line={line}
-                  isAll={isAll}
-                  view={view}
-                  setOpen={(isOpen) => setOpened(new Map(opened).set(line.id, isOpen))}
-                />
-              )}
+              {line.kind === 'more' && <More line={line} {...events} />}
+              {line.kind === 'row' &&
+                (line.row.isFolder ? (
+                  <Folder line={line} view={view} setOpen={(isOpen) => onOpen(line.id, isOpen)} />
+                ) : (
+                  <KeyLink line={line} view={view} />
+                ))}
             </li>
           );
         })}
@@ -75,18 +63,17 @@ export function KeyRows({ rows, isAll, view }: KeyRowsProps): ReactElement {
   );
 }
 
-function KeyLink({ line, view }: { readonly line: KeyLine; readonly view: ListView }): ReactElement {
+function KeyLink({ line, view }: { readonly line: RowLine; readonly view: ListView }): ReactElement {
   const { row, label } = line;
-  const key = keyText(row.key);
   return (
     <Link
       className="data-line"
-      href={view.linkWith({ key })}
-      aria-current={key === view.selected || undefined}
-      title={key}
+      href={view.linkTo(row)}
+      aria-current={(view.selected !== undefined && idOf(view.selected) === row.id) || undefined}
+      title={keyLabel(row)}
     >
       {Date.now() - row.changedAt < 2000 && <i key={row.changedAt} />}
-      {view.isTree && <KeyRound aria-hidden className="muted" size={14} />}
+      {view.delimiter.length > 0 && <KeyRound aria-hidden className="muted" size={14} />}
       <code>{label}</code>
       {row.expireTime !== undefined && <TimeLeft until={row.expireTime} />}
       {row.isCrdt && <Badge>CRDT</Badge>}
@@ -95,21 +82,27 @@ function KeyLink({ line, view }: { readonly line: KeyLine; readonly view: ListVi
   );
 }
 
-interface FolderProps extends Omit<KeyRowsProps, 'rows'> {
-  readonly line: FolderLine;
+interface FolderProps {
+  readonly line: RowLine;
+  readonly view: ListView;
   setOpen(isOpen: boolean): void;
 }
 
-function Folder({ line, isAll, view, setOpen }: FolderProps): ReactElement {
-  const prefix = keyText(line.prefix);
+function Folder({ line, view, setOpen }: FolderProps): ReactElement {
+  const { group, key } = line.row;
+  const name = keyLabel(line.row).trimEnd();
   const Chevron = line.isOpen ? ChevronDown : ChevronRight;
-  const filter = `Show only ${prefix}`;
+  const filter = `Show only ${name}`;
+  const href = view.linkWith({
+    prefix: keyText(key),
+    ...(group !== undefined && { group: keyText(group), key: '' }),
+  });
   return (
     <>
       <button
         type="button"
         className="data-line"
-        title={prefix}
+        title={name}
         aria-expanded={line.isOpen}
         onClick={() => setOpen(!line.isOpen)}
         onKeyDown={({ key }) => {
@@ -118,12 +111,36 @@ function Folder({ line, isAll, view, setOpen }: FolderProps): ReactElement {
       >
         <Chevron aria-hidden size={14} />
         <code>{line.label}</code>
-        <small>{`${countText(line.count)}${isAll ? '' : '+'} keys`}</small>
+        {key.length === 0 && <small>Key group</small>}
       </button>
-      <Link className="button quiet icon" href={view.linkWith({ prefix })} aria-label={filter} title={filter}>
+      <Link className="button quiet icon" href={href} aria-label={filter} title={filter}>
         <ListFilter aria-hidden size={14} />
       </Link>
     </>
+  );
+}
+
+function More({
+  line: { level, levelId },
+  onMore,
+  onRetry,
+}: Pick<KeyRowsProps, 'onMore' | 'onRetry'> & { readonly line: MoreLine }): ReactElement {
+  if (level?.error !== undefined) {
+    const { message } = failureOf(level.error);
+    return (
+      <button type="button" className="data-line" title={message} onClick={onRetry}>
+        Try again
+        <span role="alert" className="data-problem">
+          {message}
+        </span>
+      </button>
+    );
+  }
+  const isFirstPage = level === undefined || level.rows.length === 0;
+  return (
+    <button type="button" className="data-line muted" disabled={isFirstPage} onClick={() => onMore(levelId)}>
+      {isFirstPage ? 'Loading…' : 'Load more'}
+    </button>
   );
 }
 

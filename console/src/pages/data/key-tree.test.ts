@@ -1,31 +1,44 @@
+import { create } from '@bufbuild/protobuf';
 import { expect, test } from 'vitest';
+import { KeySchema } from '../../gen/kindred/v1/types_pb.ts';
 import { bytesOf } from '../../text/bytes.ts';
-import { hexOf } from '../../text/values.ts';
-import type { Row } from './key-listing.ts';
-import { foldersOf, treeLines } from './key-tree.ts';
+import { type Level, rootId } from './key-listing.ts';
+import { treeLines } from './key-tree.ts';
+import { foldersOf, type Row, rowOf } from './rows.ts';
 
-function rowOf(name: string): Row {
-  const key = bytesOf(name);
-  return { id: hexOf(key), key, versions: 1, isCrdt: false, expireTime: undefined, changedAt: 0 };
+function row(name: string, isFolder = false, group?: string): Row {
+  const key =
+    group === undefined ? { key: bytesOf(name) } : { group: bytesOf(group), groupKey: bytesOf(name) };
+  return rowOf(create(KeySchema, key), undefined, isFolder);
 }
 
-function outline(names: readonly string[], revealed = ''): string[] {
-  const opened = new Map(foldersOf(rowOf(revealed)).map((id) => [id, true]));
-  return treeLines(names.map(rowOf), opened).map(
-    (line) => `${'-'.repeat(line.depth)}${line.label}${line.kind === 'folder' ? ` (${line.count})` : ''}`,
+function level(rows: Row[], isComplete = true): Level {
+  return { rows, isComplete, isLoading: false, error: undefined };
+}
+
+function outline(levels: [string, Level][], opened: string[]): string[] {
+  return treeLines(new Map(levels), new Map(opened.map((id) => [id, true])), undefined).map(
+    (line) => '-'.repeat(line.depth) + (line.kind === 'row' ? line.label : '…'),
   );
 }
 
-const names = ['a', 'a/', 'a/ b', 'a/é:1', 'a/é:2', 'only/one', 'x:y:10', 'x:y:11'];
-
-test('makes a folder only for a prefix that several keys share', () => {
-  expect(outline(names)).toEqual(['a', 'a/ (4)', 'only/one', 'x:y: (2)']);
+test('gives every key a visible label, and marks the levels that have more rows', () => {
+  const [folder, group] = [row('a/', true), row('', true, 'g')];
+  const levels: [string, Level][] = [
+    [rootId, level([row('a'), folder, row('b/', true), group])],
+    [folder.id, level([row('a/'), row('a/ b')], false)],
+    [group.id, level([row('x/', true, 'g')])],
+  ];
+  expect(outline(levels, [folder.id, group.id])).toEqual([
+    ...['a', 'a/', '-a/', '-\\x20b', '-…', 'b/'],
+    ...['g ›', '-x/', '--…'],
+  ]);
 });
 
-test('opens the folders around a key, and gives every key a visible label', () => {
-  expect(outline(names, 'a/é:2').slice(1, -2)).toEqual(['a/ (4)', '-a/', '-\\x20b', '-é: (2)', '--1', '--2']);
-});
-
-test('opens a folder that holds all the keys', () => {
-  expect(outline(['//', '///', '//a'])).toEqual(['// (3)', '-//', '-/', '-a']);
+test('finds the folders around a key, below the prefix', () => {
+  const ids = (...rows: Row[]): string[] => rows.map(({ id }) => id);
+  expect(foldersOf(row('a::b:::c'), row('a:'), bytesOf('::'))).toEqual(ids(row('a::b::', true)));
+  expect(foldersOf(row('x/y', false, 'g'), row(''), bytesOf('/'))).toEqual(
+    ids(row('', true, 'g'), row('x/', true, 'g')),
+  );
 });

@@ -1,72 +1,54 @@
-/** Groups sorted keys into folders, at each `/` or `:`. */
+/** Lays out the loaded levels as the lines of a tree. */
 
 import { keyText } from '../../text/bytes.ts';
-import type { Row } from './key-listing.ts';
+import { type Level, type Levels, rootId } from './key-listing.ts';
+import type { Place, Row } from './rows.ts';
 
 interface Line {
   readonly id: string;
   readonly depth: number;
+}
+
+export interface RowLine extends Line {
+  readonly kind: 'row';
+  readonly row: Row;
   /** The part of the key or prefix that follows the enclosing folder. */
   readonly label: string;
-}
-
-export interface KeyLine extends Line {
-  readonly kind: 'key';
-  readonly row: Row;
-}
-
-export interface FolderLine extends Line {
-  readonly kind: 'folder';
-  readonly prefix: Uint8Array;
-  readonly count: number;
   readonly isOpen: boolean;
 }
 
-export type TreeLine = KeyLine | FolderLine;
-
-const isSeparator = (byte: number): boolean => byte === 0x2f || byte === 0x3a;
-
-export function keyLine(row: Row, depth = 0, offset = 0): KeyLine {
-  // A key can be equal to its folder's prefix.
-  const label = keyText(row.key.subarray(offset)) || keyText(row.key);
-  return { kind: 'key', id: row.id, depth, label, row };
+/** The end of a level that has more rows, or that could not be loaded. */
+export interface MoreLine extends Line {
+  readonly kind: 'more';
+  readonly levelId: string;
+  readonly level: Level | undefined;
 }
 
-/**
- * Returns the visible lines. A folder has at least two keys, and is named after the longest prefix that they share. It is closed
- * unless `opened` says otherwise or it holds all the keys.
- */
-export function treeLines(all: readonly Row[], opened: ReadonlyMap<string, boolean>): TreeLine[] {
-  function linesOf(rows: readonly Row[], depth: number, offset: number): TreeLine[] {
-    const branches = Map.groupBy(rows, ({ id, key }) => {
-      const at = key.subarray(offset).findIndex(isSeparator);
-      return at < 0 ? id : folderId(id, offset + at + 1);
+export type TreeLine = RowLine | MoreLine;
+
+/** A folder is closed unless `opened` says otherwise, or it is all that its level has. `group` is the group of the scope. */
+export function treeLines(
+  levels: Levels,
+  opened: ReadonlyMap<string, boolean>,
+  group: Uint8Array | undefined,
+): TreeLine[] {
+  function linesOf(levelId: string, parent: Place, depth: number): TreeLine[] {
+    const level = levels.get(levelId);
+    const lines = (level?.rows ?? []).flatMap((row): TreeLine[] => {
+      const isOpen =
+        row.isFolder && (opened.get(row.id) ?? (level?.isComplete === true && level.rows.length === 1));
+      const line: RowLine = { kind: 'row', id: row.id, depth, row, label: labelOf(row, parent), isOpen };
+      return isOpen ? [line, ...linesOf(row.id, row, depth + 1)] : [line];
     });
-    return [...branches.values()].flatMap((branch) => {
-      const [first, last] = [branch[0] as Row, branch.at(-1) as Row];
-      if (first === last) return [keyLine(first, depth, offset)];
-      const prefix = sharedFolder(first.key, last.key);
-      const id = folderId(first.id, prefix.length);
-      const isOpen = opened.get(id) ?? branch.length === all.length;
-      const label = keyText(prefix.subarray(offset));
-      const folder: FolderLine = { kind: 'folder', id, depth, label, prefix, count: branch.length, isOpen };
-      return isOpen ? [folder, ...linesOf(branch, depth + 1, prefix.length)] : [folder];
-    });
+    if (level?.isComplete && level.error === undefined) return lines;
+    return [...lines, { kind: 'more', id: `${levelId}+`, depth, levelId, level }];
   }
-  return linesOf(all, 0, 0);
+  return linesOf(rootId, { group, key: new Uint8Array() }, 0);
 }
 
-/** Returns the IDs of all folders that could enclose a key. */
-export function foldersOf({ id, key }: Pick<Row, 'id' | 'key'>): string[] {
-  return [...key].flatMap((byte, index) => (isSeparator(byte) ? [folderId(id, index + 1)] : []));
-}
-
-function folderId(keyId: string, prefixBytes: number): string {
-  return `${keyId.slice(0, 2 * prefixBytes)}*`;
-}
-
-function sharedFolder(first: Uint8Array, last: Uint8Array): Uint8Array {
-  const difference = first.findIndex((byte, index) => byte !== last[index]);
-  const shared = difference < 0 ? first : first.subarray(0, difference);
-  return shared.subarray(0, shared.findLastIndex(isSeparator) + 1);
+function labelOf({ group, key }: Row, parent: Place): string {
+  if (group !== undefined && parent.group === undefined)
+    return `${keyText(group)} › ${keyText(key)}`.trimEnd();
+  // A key can be equal to its folder's prefix.
+  return keyText(key.subarray(parent.key.length)) || keyText(key);
 }

@@ -2,7 +2,7 @@
 
 import { type Client, Code, ConnectError } from '@connectrpc/connect';
 import type { KeyChange, WatchResponse, WatchService } from '../../gen/kindred/v1/watch_pb.ts';
-import type { Scope } from './scope.ts';
+import { rangeOf, type Scope } from './scope.ts';
 
 export type LiveState = 'connecting' | 'live' | 'reconnecting' | 'throttled' | 'stopped';
 
@@ -49,7 +49,7 @@ export class LiveUpdates {
 
   async #stream(signal: AbortSignal): Promise<LiveState> {
     const connection = new AbortController();
-    const range = { ...this.#scope, group: this.#scope.group ?? new Uint8Array() };
+    const range = rangeOf(this.#scope);
     const responses = this.#watch(
       { target: { case: 'range', value: range }, resumeToken: this.#resumeToken, omitData: true },
       { signal: AbortSignal.any([signal, connection.signal]) },

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { bytesOf } from '../../text/bytes.ts';
 import { snippet, type Tool } from './snippets.ts';
 
-const connection = { origin: 'http://db:7600', endpoint: 'db:7400', needsToken: true };
+const connection = { origin: 'http://db:7600', endpoint: 'db:7400', needsToken: true, program: 'kindred' };
 const binary = Uint8Array.of(0, 0xff);
 
 function text(tool: Tool, key: Uint8Array, group?: Uint8Array): string | undefined {
@@ -44,7 +44,7 @@ test.for([
   ['TypeScript', 'Buffer.from("00ff", "hex")'],
   ['Python', 'b"\\x00\\xff"'],
   ['Go', '"\\x00\\xff"'],
-  ['Java', 'HexFormat.of().parseHex("00ff")'],
+  ['Java', 'java.util.HexFormat.of().parseHex("00ff")'],
   ['Rust', 'b"\\x00\\xff"'],
 ] as const)('writes text keys, binary keys and groups in %s', ([tool, literal]) => {
   expect(text(tool, bytesOf('a"\\é'), bytesOf('g/1'))).toContain('"b/g/1", "a\\"\\\\é")');

@@ -1,33 +1,48 @@
 /** Commands and programs that read a key. They are quoted correctly for any key, and never contain a token. */
 
 import { base64Encode } from '@bufbuild/protobuf/wire';
-import { shellCommand, shellWord } from '../../../../src/core/shell-words.ts';
+import { shellWord } from '../../../../src/core/shell-words.ts';
+import type { MergedValue } from '../../gen/kindred/v1/types_pb.ts';
 import type { LinkedKey } from '../../shell/links.ts';
 import { utf8Of } from '../../text/bytes.ts';
+import { type Connection, cliCommand, usesTls } from '../../text/commands.ts';
 import { hexOf } from '../../text/values.ts';
+import { languages, type Reading } from './programs.ts';
 
 export const tools = ['curl', 'grpcurl', 'CLI', 'TypeScript', 'Python', 'Go', 'Java', 'Rust'] as const;
 export type Tool = (typeof tools)[number];
 
-export interface Connection {
-  /** The origin of the HTTP API, followed by the path prefix of a proxy, if any. */
-  readonly origin: string;
-  /** The gRPC address of a node. */
-  readonly endpoint: string;
-  readonly needsToken: boolean;
-}
-
-/** Returns undefined if the tool can't name the key's group. */
-export function snippet(tool: Tool, address: LinkedKey, connection: Connection): string | undefined {
+/** Returns undefined if the tool can't name the key's group. `crdt` is undefined for a plain value. */
+export function snippet(
+  tool: Tool,
+  address: LinkedKey,
+  connection: Connection,
+  crdt?: MergedValue,
+): string | undefined {
   if (tool === 'curl') return curl(address, connection);
   if (tool === 'grpcurl') return grpcurl(address, connection);
   if (tool === 'CLI') return cli(address, connection);
   const group = address.group === undefined ? '' : printable(address.group);
   if (group === undefined) return undefined;
-  const place = JSON.stringify(group === '' ? address.bucket : `${address.bucket}/${group}`);
+  const bucket = JSON.stringify(group === '' ? address.bucket : `${address.bucket}/${group}`);
   const text = printable(address.key);
   const { binary, program } = languages[tool];
-  return program(`${place}, ${text === undefined ? binary(hexOf(address.key)) : JSON.stringify(text)}`);
+  return program(
+    readingOf(crdt),
+    bucket,
+    text === undefined ? binary(hexOf(address.key)) : JSON.stringify(text),
+  );
+}
+
+function readingOf(crdt: MergedValue | undefined): Reading {
+  if (crdt === undefined) return 'get';
+  const { fields, count, set, flag, assign, atLeast, atMost, countUp, onceSet } = crdt;
+  const handles = { counter: count, set, flag, register: assign, maximum: atLeast, minimum: atMost };
+  const [only, ...others] = Object.entries(handles).filter(([, value]) => value !== undefined);
+  // The libraries' sets hold strings.
+  const isText = set?.members.every((member) => utf8Of(member) !== undefined) ?? true;
+  const isSimple = Object.keys(fields).length + others.length === 0 && (countUp ?? onceSet) === undefined;
+  return only !== undefined && isSimple && isText ? (only[0] as Reading) : 'scan';
 }
 
 /** Returns text that is safe to paste. Its JSON string has the same meaning in all five languages. */
@@ -56,10 +71,6 @@ function curl({ bucket, key, group }: LinkedKey, connection: Connection): string
   return `curl${authorization(connection)} ${shellWord(url)}`;
 }
 
-function usesTls({ origin }: Connection): boolean {
-  return origin.startsWith('https:');
-}
-
 function grpcurl({ bucket, key, group }: LinkedKey, connection: Connection): string {
   const name =
     group === undefined
@@ -72,65 +83,12 @@ function grpcurl({ bucket, key, group }: LinkedKey, connection: Connection): str
   ].join(' \\\n  ');
 }
 
-/** The CLI reads `KINDRED_TOKEN` from the environment, which keeps the token out of the process list. */
 function cli({ bucket, key, group }: LinkedKey, connection: Connection): string {
   const needsHex = [key, group].some((bytes) => bytes !== undefined && printable(bytes) === undefined);
   const encode = (bytes: Uint8Array): string => (needsHex ? hexOf(bytes) : (printable(bytes) as string));
-  const endpoint = `${usesTls(connection) ? 'kindreds://' : ''}${connection.endpoint}`;
-  const words = ['kindred', 'get', '--endpoint', endpoint, '--bucket', bucket];
+  const words = ['--bucket', bucket];
   if (group !== undefined) words.push('--group', encode(group));
   if (needsHex) words.push('--hex');
   if (encode(key).startsWith('-')) words.push('--');
-  return shellCommand([...words, encode(key)]);
+  return cliCommand(connection, 'get', [...words, encode(key)]);
 }
-
-interface Language {
-  binary(hex: string): string;
-  /** `key` is the bucket and the key, as the arguments of a call. */
-  program(key: string): string;
-}
-
-const escaped = (hex: string): string => `"${hex.replace(/../g, '\\x$&')}"`;
-
-const languages: Readonly<Record<Exclude<Tool, 'curl' | 'grpcurl' | 'CLI'>, Language>> = {
-  TypeScript: {
-    binary: (hex) => `Buffer.from("${hex}", "hex")`,
-    program: (key) => `import { Client } from "kindred-db-client";
-
-const client = Client.fromEnv();
-console.log(await client.get(${key}));
-client.close();`,
-  },
-  Python: {
-    binary: (hex) => `b${escaped(hex)}`,
-    program: (key) => `from kindred import Client
-
-with Client.from_env() as client:
-    print(client.get(${key}))`,
-  },
-  Go: {
-    binary: escaped,
-    program: (key) => `client, err := kindred.FromEnv()
-if err != nil {
-\tlog.Fatal(err)
-}
-defer client.Close()
-result, err := client.Get(context.Background(), ${key})
-if err != nil {
-\tlog.Fatal(err)
-}
-fmt.Println(result)`,
-  },
-  Java: {
-    binary: (hex) => `HexFormat.of().parseHex("${hex}")`,
-    program: (key) => `try (KindredClient client = KindredClient.fromEnv()) {
-  System.out.println(client.get(Key.of(${key})));
-}`,
-  },
-  Rust: {
-    binary: (hex) => `b${escaped(hex)}`,
-    program: (key) => `let client = kindred_client::Client::from_env().await?;
-let result = client.get(${key}).await?;
-println!("{result:?}");`,
-  },
-};

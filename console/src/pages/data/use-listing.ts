@@ -2,38 +2,40 @@ import { Code } from '@connectrpc/connect';
 import { useEffect, useState } from 'react';
 import { keyValue, watches } from '../../api/clients.ts';
 import { failureOf } from '../../api/failure.ts';
+import { keyOfMessage } from '../../api/keys.ts';
 import { queryClient, sessionKey } from '../../api/query-client.ts';
-import { KeyListing, type Listing } from './key-listing.ts';
+import { KeyListing, type Levels } from './key-listing.ts';
 import { keyQueryKey } from './key-query.ts';
 import { type LiveState, LiveUpdates } from './live-updates.ts';
 import type { Scope } from './scope.ts';
 
 export interface LiveListing {
   readonly keys: KeyListing | undefined;
-  readonly listing: Listing | undefined;
+  readonly levels: Levels;
   readonly live: LiveState;
 }
 
-/** Lists and watches the scope, which must keep its identity between renders. The watch runs only while the tab is visible. */
-export function useListing(scope: Scope): LiveListing {
+/** Lists and watches the scope. Both arguments must keep their identity between renders. The watch runs only while the tab is visible. */
+export function useListing(scope: Scope, delimiter: Uint8Array): LiveListing {
   const [keys, setKeys] = useState<KeyListing>();
-  const [listing, setListing] = useState<Listing>();
+  const [levels, setLevels] = useState<Levels>(new Map());
   const [live, setLive] = useState<LiveState>('connecting');
   useEffect(() => {
     const mounted = new AbortController();
-    const keys = new KeyListing(scope, keyValue.scan, mounted.signal, (next) => {
-      setListing(next);
-      const code = next.error === undefined ? undefined : failureOf(next.error).code;
-      if (code === Code.Unauthenticated || code === Code.PermissionDenied) refresh(sessionKey);
-    });
+    const publish = (next: Levels): void => {
+      setLevels(next);
+      const codes = [...next.values()].map(({ error }) => error !== undefined && failureOf(error).code);
+      if (codes.includes(Code.Unauthenticated) || codes.includes(Code.PermissionDenied)) refresh(sessionKey);
+    };
+    const keys = new KeyListing({ scope, delimiter, scan: keyValue.scan, signal: mounted.signal, publish });
     const updates = new LiveUpdates(scope, watches.watch, {
       onChanges(changes) {
         keys.apply(changes);
         for (const { key } of changes) {
-          if (key !== undefined) refresh(keyQueryKey({ ...scope, key: key.groupKey ?? key.key }));
+          if (key !== undefined) refresh(keyQueryKey(keyOfMessage(scope.bucket, key)));
         }
       },
-      onStale: () => void keys.reload(),
+      onStale: () => keys.reload(),
       onState: setLive,
     });
     let visible = new AbortController();
@@ -43,12 +45,11 @@ export function useListing(scope: Scope): LiveListing {
       if (!document.hidden) void updates.follow(AbortSignal.any([mounted.signal, visible.signal]));
     };
     setKeys(keys);
-    void keys.loadMore();
     followIfVisible();
     document.addEventListener('visibilitychange', followIfVisible, { signal: mounted.signal });
     return () => mounted.abort();
-  }, [scope]);
-  return { keys, listing, live };
+  }, [scope, delimiter]);
+  return { keys, levels, live };
 }
 
 const scheduled = new Set<string>();

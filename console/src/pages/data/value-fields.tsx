@@ -26,6 +26,8 @@ type Entry = readonly [name: string, value: string];
 export interface ValueForm {
   readonly draft: Draft | OpaqueDraft;
   readonly contentType: string;
+  /** Whether the content type follows from the choice of the JSON editor. */
+  readonly isTypeImplied?: boolean;
   readonly metadata: readonly Entry[];
 }
 
@@ -48,6 +50,13 @@ export function contentOf({ draft, contentType, metadata }: ValueForm, bucket: B
   return { data, contentType, metadata: Object.fromEntries(entries) };
 }
 
+function withDraft(form: ValueForm, draft: Draft): ValueForm {
+  const followsFormat = draft.format !== form.draft.format && (form.contentType === '' || form.isTypeImplied);
+  if (!followsFormat) return { ...form, draft };
+  const isTypeImplied = draft.format === 'JSON';
+  return { ...form, draft, isTypeImplied, contentType: isTypeImplied ? 'application/json' : '' };
+}
+
 interface ValueFieldsProps {
   readonly form: ValueForm;
   readonly content: Content | string;
@@ -66,23 +75,19 @@ export function ValueFields({ form, content, bytesMax, onChange }: ValueFieldsPr
             : `This value (${sizeText(draft.data.length)}) is too large to edit as hex, so it is saved as it is. To replace it, upload a file.`}
         </Notice>
       ) : (
-        <DraftEditor
-          draft={draft}
-          content={content}
-          onChange={(next) => onChange({ ...form, draft: next })}
-        />
+        <DraftEditor draft={draft} content={content} onChange={(next) => onChange(withDraft(form, next))} />
       )}
       <UploadButton
         bytesMax={bytesMax}
         onRead={(data, type) =>
-          onChange({ ...form, draft: draftOf(data, type), contentType: type || form.contentType })
+          onChange({ ...form, draft: draftOf(data, type), contentType: type, isTypeImplied: false })
         }
       />
       <Field label="Content type">
         <input
           placeholder="Optional, such as application/json"
           value={form.contentType}
-          onChange={(event) => onChange({ ...form, contentType: event.target.value })}
+          onChange={(event) => onChange({ ...form, contentType: event.target.value, isTypeImplied: false })}
         />
       </Field>
       <MetadataFields entries={form.metadata} onChange={(metadata) => onChange({ ...form, metadata })} />

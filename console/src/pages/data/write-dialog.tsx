@@ -1,6 +1,6 @@
 import { type ReactElement, type ReactNode, useState } from 'react';
 import { Attempts, type Write } from '../../api/attempts.ts';
-import { isValidTtl } from '../../text/ttl.ts';
+import { isValidTtl, ttlHint } from '../../text/ttl.ts';
 import { ActionDialog } from '../../ui/dialog.tsx';
 import { Field } from '../../ui/field.tsx';
 
@@ -42,9 +42,8 @@ interface TtlFieldProps {
 }
 
 export function TtlField({ value, placeholder, onChange }: TtlFieldProps): ReactElement {
-  const hint = 'Enter a duration, such as 30s, 1h30m or 7d.';
   return (
-    <Field label="TTL" hint={isValidTtl(value) ? hint : <span className="data-problem">{hint}</span>}>
+    <Field label="TTL" hint={isValidTtl(value) ? ttlHint : <span className="data-problem">{ttlHint}</span>}>
       <input
         placeholder={placeholder}
         aria-invalid={!isValidTtl(value)}

@@ -7,11 +7,12 @@ import { keyValue } from '../../api/clients.ts';
 import { failureOf } from '../../api/failure.ts';
 import { keyMessage } from '../../api/keys.ts';
 import { writeTimeoutMs as timeoutMs } from '../../api/queries.ts';
+import { readBeforeWrite, requireValue } from '../../api/write-checks.ts';
 import { type Bucket, ConflictPolicy } from '../../gen/kindred/v1/bucket_pb.ts';
 import { type GetResponse, GetResponse_State, type PutRequestSchema } from '../../gen/kindred/v1/kv_pb.ts';
-import { BlindWrite, type ValueSchema } from '../../gen/kindred/v1/types_pb.ts';
+import { BlindWrite, type MergedValue, type ValueSchema } from '../../gen/kindred/v1/types_pb.ts';
 import type { LinkedKey } from '../../shell/links.ts';
-import type { ChangeInit } from './crdt-change.ts';
+import { type ChangeInit, ignoredChange } from './crdt-change.ts';
 
 export interface Target {
   readonly address: LinkedKey;
@@ -52,10 +53,7 @@ function after(ttlMs: number | undefined): Expiry {
 
 /** Reads a key that is about to be created, and fails if it exists. */
 export async function absentTarget(address: LinkedKey, bucket: Bucket): Promise<Target> {
-  const request = { key: keyMessage(address), options: { omitData: true } };
-  const seen = await keyValue.get(request, { timeoutMs }).catch((error: unknown) => {
-    throw notApplied(failureOf(error).message);
-  });
+  const seen = await readBeforeWrite(address);
   if (seen.state !== GetResponse_State.ABSENT) throw notApplied(exists);
   return { address, bucket, seen };
 }
@@ -70,7 +68,8 @@ export function createValue(target: Target, value: ValueInit, ttlMs: number | un
 }
 
 /** Replaces the value, and keeps its expiration time. */
-export function replaceValue(target: Target, value: ValueInit): Write {
+export async function replaceValue(target: Target, value: ValueInit): Promise<Write> {
+  if (target.seen.state !== GetResponse_State.ABSENT) await requireValue(target.address);
   const expiry = expiryOf(target.seen);
   return put(
     { key: keyMessage(target.address), value, expiry, inheritsExpiry: true, ...causality(target) },
@@ -102,10 +101,10 @@ export function setTtl(target: Target, ttlMs: number | undefined): Write {
   };
 }
 
-export function deleteKey(target: Target): Write {
+export function deleteKey(target: Target, purge: boolean): Write {
   const keepsLater = target.bucket.conflictPolicy === ConflictPolicy.LAST_WRITE_WINS;
   const key = keyMessage(target.address);
-  const request = { key, ...causality(target), ...(keepsLater && { keepsLater }) };
+  const request = { key, ...causality(target), ...(keepsLater && { keepsLater }), ...(purge && { purge }) };
   const result = (hasSurvivor: boolean): string =>
     hasSurvivor ? 'A concurrent write survived the deletion.' : 'The deletion was applied.';
   return async (options) => {
@@ -125,7 +124,23 @@ export function updateCrdt({ address, seen }: Target, change: ChangeInit, ttlMs?
   const ttl = ttlMs === undefined ? {} : { ttl: durationFromMs(ttlMs) };
   const request = { key: keyMessage(address), changes: [change], context: seen.context, ...ttl };
   return async (options) => {
-    await keyValue.update({ ...request, options }, { timeoutMs });
+    const { value, context } = await keyValue.update({ ...request, options }, { timeoutMs });
+    const problem = ignoredChange(change, mergedOf(seen), value ?? (await readUpdated(address, context)));
+    if (problem !== undefined) throw notApplied(problem);
     return 'The change was applied.';
   };
+}
+
+/** The response to an update omits a large value. The update has been applied, so a failure must not say otherwise. */
+async function readUpdated(address: LinkedKey, minContext: Uint8Array): Promise<MergedValue | undefined> {
+  const read = keyValue.get({ key: keyMessage(address), options: { minContext } }, { timeoutMs });
+  return mergedOf(
+    await read.catch((error: unknown) => {
+      throw new Error(`the result could not be read. ${failureOf(error).message}`);
+    }),
+  );
+}
+
+export function mergedOf({ versions: [version] }: GetResponse): MergedValue | undefined {
+  return version?.body.case === 'merged' ? version.body.value : undefined;
 }

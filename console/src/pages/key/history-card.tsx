@@ -1,158 +1,183 @@
-/** Draws which write superseded which, and says the same in words. */
+/** Shows who wrote a key and when, compares two of the writes, and reverts to one. */
 
-import { type ReactElement, useMemo } from 'react';
-import { ConflictPolicy } from '../../gen/kindred/v1/bucket_pb.ts';
-import { listText, plural } from '../../text/format.ts';
+import { useQuery } from '@tanstack/react-query';
+import { Undo2 } from 'lucide-react';
+import { type ReactElement, useMemo, useState } from 'react';
+import { histories } from '../../api/clients.ts';
+import { guardedKey, keyMessage } from '../../api/keys.ts';
+import { timeoutMs } from '../../api/queries.ts';
+import { usePermissions } from '../../api/session.ts';
+import {
+  type GetHistoryResponse,
+  GetHistoryResponse_Cut,
+  type HistoryEntry,
+} from '../../gen/kindred/v1/history_pb.ts';
+import { keyLink, type LinkedKey } from '../../shell/links.ts';
+import { previewOf, timeText } from '../../text/versions.ts';
 import { Badge } from '../../ui/badge.tsx';
-import { nodeColor } from '../../ui/node.tsx';
+import { Button } from '../../ui/button.tsx';
 import { Card, ScrollArea } from '../../ui/page.tsx';
-import { clockText, compacted, dotText, type NodeNames, storeOf } from './clocks.ts';
-import { type DotRange, type HistoryNode, historyOf } from './history.ts';
-import { type Box, boxHeight, boxWidth, layoutOf } from './history-layout.ts';
-import { type Inspection, idOf, seenByAny } from './inspection.ts';
+import { Loaded, Notice } from '../../ui/states.tsx';
+import { ValueView } from '../../ui/value-view.tsx';
+import { diffOf } from './entry-diff.ts';
+import { type Revert, RevertDialog } from './revert-dialog.tsx';
 
-interface HistoryProps {
-  readonly inspection: Inspection;
-  readonly policy: ConflictPolicy | undefined;
-}
+const cuts: Readonly<Record<GetHistoryResponse_Cut, string>> = {
+  [GetHistoryResponse_Cut.UNSPECIFIED]: '',
+  [GetHistoryResponse_Cut.COUNT]: 'The bucket keeps no more writes of one key.',
+  [GetHistoryResponse_Cut.AGE]:
+    'Earlier writes have aged out, or were made while the bucket kept no history.',
+  [GetHistoryResponse_Cut.BYTES]: 'Earlier writes did not fit into the limit of about 1 MiB.',
+  [GetHistoryResponse_Cut.PURGE]: 'Earlier writes were purged.',
+};
 
-export function HistoryCard({ inspection, policy }: HistoryProps): ReactElement | undefined {
-  const { response, writes, names } = inspection;
-  const history = useMemo(() => {
-    const current = new Set(response.merged.map(idOf));
-    // The clock of a CRDT also covers its updates, which are merged and not superseded.
-    return historyOf(writes, current, current.has('crdt') ? [] : seenByAny(response));
-  }, [response, writes]);
-  if (policy === ConflictPolicy.LINEARIZABLE || response.merged.every(({ dot }) => !dot)) return undefined;
-  const isLastWriteWins = policy === ConflictPolicy.LAST_WRITE_WINS;
-  const unlinked = isLastWriteWins
-    ? 'lost to a write with a later timestamp'
-    : "was superseded, but the remaining clocks don't show by which write";
-  const nameOf = (id: string): string =>
-    titleOf(history.find((node) => node.id === id) as HistoryNode, names);
-  const fateOf = ({ status, successors }: HistoryNode): string => {
-    if (status === 'current') return 'is a current version';
-    if (status === 'unavailable') return 'is not on any replica that responded';
-    return successors.length > 0 ? `was superseded by ${listText(successors.map(nameOf))}` : unlinked;
-  };
+/** Requires a bucket with a history, and the `read` permission on the key. */
+export function HistoryCard({ target }: { readonly target: LinkedKey }): ReactElement {
+  const query = useQuery({
+    queryKey: ['history', keyLink('key', target)],
+    queryFn: ({ signal }) => histories.getHistory({ key: keyMessage(target) }, { signal, timeoutMs }),
+    refetchInterval: 3000,
+    gcTime: 0,
+  });
+  const [revert, setRevert] = useState<Revert>();
+  /** The outcome of the last revert. It describes only the entry that was the latest afterward. */
+  const [result, setResult] = useState<{ readonly text: string; readonly version: string | undefined }>();
+  const mayRevert = usePermissions().may('write', target.bucket, guardedKey(target));
   return (
     <Card
       title="History"
-      description="An arrow leads from a write to a later write whose vector clock covers it. Branches are writes that didn't see each other."
+      description="The writes of this key, newest first. Choose two to see the difference."
     >
-      <Graph history={history} names={names} />
-      {history.some(({ status, successors }) => status === 'superseded' && successors.length === 0) && (
-        <p className="muted key-small">A superseded write without an arrow {unlinked}.</p>
+      <Loaded query={query}>
+        {(history) => (
+          <>
+            {result !== undefined && result.version === history.entries[0]?.version && (
+              <Notice tone="neutral">{result.text}</Notice>
+            )}
+            <Entries
+              history={history}
+              onRevert={mayRevert ? (entry) => setRevert({ entry, context: history.context }) : undefined}
+            />
+            {history.cut !== GetHistoryResponse_Cut.UNSPECIFIED && (
+              <p className="muted key-small">
+                The history reaches back to {timeText(history.reaches)}. {cuts[history.cut]}
+              </p>
+            )}
+          </>
+        )}
+      </Loaded>
+      {revert !== undefined && (
+        <RevertDialog
+          target={target}
+          revert={revert}
+          onWritten={(text) =>
+            void query.refetch().then(({ data }) => setResult({ text, version: data?.entries[0]?.version }))
+          }
+          onClose={() => setRevert(undefined)}
+        />
       )}
-      <details className="key-details">
-        <summary>Read the history as text</summary>
-        <ul>
-          {history.map((node) => (
-            <li key={node.id}>
-              {node.write === undefined ? 'Known only from clocks, ' : 'The write '}
-              <code>{node.ranges.map((range) => rangeText(range, names)).join(', ')}</code>
-              {node.write !== undefined && ` (${node.write.preview})`} {fateOf(node)}.
-              {node.write !== undefined && ` Its clock is ${clockText(node.write.clock, names)}.`}
-            </li>
-          ))}
-        </ul>
-      </details>
-      <details className="key-details">
-        <summary>How do dots and clocks work?</summary>
-        <ul>
-          <li>
-            A <strong>dot</strong> such as <code>n1:4:2</code> names one write. This one is the second write
-            to the key that the replica n1 coordinated in its epoch 4. A replica starts a new epoch whenever
-            it may have forgotten earlier writes. If the replica's node is unknown, the dot shows its replica
-            ID.
-          </li>
-          <li>
-            A version's <strong>vector clock</strong> lists the writes that its writer had seen, so it doesn't
-            include the version's own dot. The entry <code>n1:4:2</code> covers the counters 1 and 2, and the
-            compacted entry <code>n1:..4</code> covers everything up to epoch 4.
-          </li>
-          <li>
-            Replicas drop a superseded value and keep only its dot in their clock. A dashed box stands for
-            such writes. This page remembers the latest values that it saw, so keep it open while you write
-            the key.
-          </li>
-        </ul>
-      </details>
     </Card>
   );
 }
 
-function rangeText({ first, last }: DotRange, names: NodeNames): string {
-  const start = dotText({ ...last, counter: first }, names);
-  return first === last.counter ? start : `${start}–${last.counter}`;
+interface EntriesProps {
+  readonly history: GetHistoryResponse;
+  readonly onRevert: ((entry: HistoryEntry) => void) | undefined;
 }
 
-function titleOf({ ranges }: HistoryNode, names: NodeNames): string {
-  return ranges.length === 1 ? rangeText(ranges[0] as DotRange, names) : plural(ranges.length, 'epoch');
-}
-
-function unseenText({ ranges }: HistoryNode): string {
-  if (ranges.some(({ first }) => first === compacted)) return 'Compacted writes';
-  const count = ranges.reduce((sum, { first, last }) => sum + last.counter - first + 1n, 0n);
-  return plural(count, 'earlier write');
-}
-
-interface GraphProps {
-  readonly history: readonly HistoryNode[];
-  readonly names: NodeNames;
-}
-
-function Graph({ history, names }: GraphProps): ReactElement {
-  const { width, height, boxes, edges } = useMemo(() => layoutOf(history), [history]);
-  const current = history.filter(({ status }) => status === 'current').length;
-  const label = `A graph of the writes that lead to ${plural(current, 'current version')}. The same history follows as text.`;
+function Entries({ history: { entries }, onRevert }: EntriesProps): ReactElement {
+  const [chosen, setChosen] = useState<{ readonly from?: string; readonly to?: string }>({});
+  const to = entries.find(({ version }) => version === chosen.to) ?? entries[0];
+  if (to === undefined)
+    return <p className="muted">The history has no writes of this key. CRDT updates aren't recorded.</p>;
+  const from = entries.find(({ version }) => version === chosen.from) ?? entries[entries.indexOf(to) + 1];
+  const hasSiblings = entries.filter(({ current }) => current).length > 1;
+  const choice = (side: 'from' | 'to', entry: HistoryEntry): ReactElement => (
+    <td>
+      <input
+        type="radio"
+        name={side}
+        aria-label={`Compare ${side} version ${entry.version}`}
+        checked={entry === { from, to }[side]}
+        onChange={() => setChosen({ ...chosen, [side]: entry.version })}
+      />
+    </td>
+  );
   return (
-    <div className="key-graph">
-      <ScrollArea label="History graph">
-        <div role="img" aria-label={label} style={{ width, height }}>
-          <svg width={width} height={height} aria-hidden="true">
-            <marker id="key-arrow" markerWidth="6" markerHeight="6" refX="5" refY="3" orient="auto">
-              <polygon points="0,0 6,3 0,6" />
-            </marker>
-            {edges.map(({ id, path }) => (
-              <path key={id} d={path} markerEnd="url(#key-arrow)" />
+    <>
+      <ScrollArea label="Table of writes">
+        <table className="key-history">
+          <thead>
+            <tr>
+              <th>From</th>
+              <th>To</th>
+              <th>Time</th>
+              <th>Author</th>
+              <th>Value</th>
+              <th>
+                <span className="visually-hidden">Actions</span>
+              </th>
+            </tr>
+          </thead>
+          <tbody>
+            {entries.map((entry) => (
+              <tr key={entry.version}>
+                {choice('from', entry)}
+                {choice('to', entry)}
+                <td title={`Version ${entry.version}`}>{timeText(entry.writtenAt)}</td>
+                <td>{entry.author || <span className="muted">Anonymous</span>}</td>
+                <td className="key-history-value">
+                  {entry.body.case === 'deleted' ? (
+                    <span className="muted">Deleted</span>
+                  ) : (
+                    <code>{previewOf(entry)}</code>
+                  )}
+                </td>
+                <td>
+                  {entry.current && <Badge tone="accent">{hasSiblings ? 'Sibling' : 'Current'}</Badge>}
+                  {!entry.current && onRevert !== undefined && (
+                    <Button small icon={Undo2} onClick={() => onRevert(entry)}>
+                      Revert to this
+                    </Button>
+                  )}
+                </td>
+              </tr>
             ))}
-          </svg>
-          {boxes.map((box) => (
-            <WriteBox key={box.node.id} box={box} names={names} hasSiblings={current > 1} />
-          ))}
-        </div>
+          </tbody>
+        </table>
       </ScrollArea>
-    </div>
+      {from === undefined || from === to ? <ValueView version={to} /> : <Difference from={from} to={to} />}
+    </>
   );
 }
 
-interface WriteBoxProps {
-  readonly box: Box;
-  readonly names: NodeNames;
-  readonly hasSiblings: boolean;
-}
+const shownLinesMax = 1000;
 
-function WriteBox({ box: { node, x, y }, names, hasSiblings }: WriteBoxProps): ReactElement {
-  const { write, status, ranges } = node;
-  const coordinator =
-    ranges.length === 1 ? names.get(storeOf((ranges[0] as DotRange).last.replica)) : undefined;
-  const clock = write === undefined ? 'Known only from clocks' : `saw ${clockText(write.clock, names)}`;
+function Difference({ from, to }: { readonly from: HistoryEntry; readonly to: HistoryEntry }): ReactElement {
+  // biome-ignore lint/correctness/useExhaustiveDependencies: a version identifies its value, and each poll returns new objects
+  const lines = useMemo(() => diffOf(from, to), [from.version, to.version]);
+  if (typeof lines === 'string') {
+    return (
+      <>
+        <Notice tone="neutral">{lines}</Notice>
+        <div className="columns">
+          <ValueView version={from} />
+          <ValueView version={to} />
+        </div>
+      </>
+    );
+  }
   return (
-    <div
-      className="key-write"
-      data-status={write === undefined ? 'unseen' : status}
-      style={{ left: x, top: y, width: boxWidth, height: boxHeight }}
-      title={[titleOf(node, names), write?.preview, clock].filter(Boolean).join('\n')}
-    >
-      <div>
-        <i style={{ background: coordinator === undefined ? undefined : nodeColor(coordinator) }} />
-        <code>{titleOf(node, names)}</code>
-        {status === 'current' && <Badge tone="accent">{hasSiblings ? 'Sibling' : 'Current'}</Badge>}
-        {status === 'unavailable' && <Badge tone="warning">Not found</Badge>}
-      </div>
-      <p>{write?.preview ?? unseenText(node)}</p>
-      <small>{write?.clock.length === 0 ? 'saw no other write' : clock}</small>
-    </div>
+    <ScrollArea label="Difference">
+      <pre className="key-diff">
+        {lines.slice(0, shownLinesMax).map((line, index) => (
+          // biome-ignore lint/suspicious/noArrayIndexKey: the lines have no identity other than their position
+          <div key={index} data-change={line[0]}>
+            {line}
+          </div>
+        ))}
+        {lines.length > shownLinesMax && 'Only the first differences are shown.'}
+      </pre>
+    </ScrollArea>
   );
 }

@@ -42,7 +42,7 @@ export function KeyLookup({ bucket, target }: LookupProps): ReactElement {
       }}
     >
       <BucketSelect
-        verb="inspect"
+        verbs={['inspect', 'read']}
         value={bucket}
         onChange={(name) => navigate(`/key?${new URLSearchParams({ bucket: name })}`)}
       />
@@ -73,9 +73,10 @@ export function KeyLookup({ bucket, target }: LookupProps): ReactElement {
 
 export function NoKeyChosen({ bucket }: { readonly bucket: string }): ReactElement {
   const { prefixes, may } = usePermissions();
-  const prefix = [...prefixes('read', bucket), ...prefixes('inspect', bucket)].find(
-    (candidate) => may('read', bucket, candidate) && may('inspect', bucket, candidate),
+  const readable = [...prefixes('read', bucket), ...prefixes('inspect', bucket)].filter((candidate) =>
+    may('read', bucket, candidate),
   );
+  const prefix = readable.find((candidate) => may('inspect', bucket, candidate)) ?? readable[0];
   return (
     <div className="card">
       <Empty
@@ -84,8 +85,8 @@ export function NoKeyChosen({ bucket }: { readonly bucket: string }): ReactEleme
         title="Choose a key"
         action={prefix !== undefined && <SampleKeys bucket={bucket} prefix={prefix} />}
       >
-        See where a key is on the ring, what each replica stores, and which write superseded which. The key
-        doesn't have to exist.
+        See who changed a key, where it is on the ring, and what each replica stores. The key doesn't have to
+        exist.
       </Empty>
     </div>
   );

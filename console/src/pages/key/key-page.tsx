@@ -1,4 +1,4 @@
-import type { ReactElement } from 'react';
+import { Fragment, type ReactElement } from 'react';
 import { useSearchParams } from 'wouter';
 import { useBuckets } from '../../api/queries.ts';
 import { usePermissions } from '../../api/session.ts';
@@ -7,6 +7,7 @@ import { keyLink, type LinkedKey } from '../../shell/links.ts';
 import { usePermittedBuckets } from '../../ui/bucket-select.tsx';
 import { Page } from '../../ui/page.tsx';
 import { Denied, Loaded } from '../../ui/states.tsx';
+import { GraphCard } from './graph-card.tsx';
 import { HistoryCard } from './history-card.tsx';
 import './key.css';
 import { guardedKey, keyOfQuery } from '../../api/keys.ts';
@@ -20,14 +21,24 @@ export function KeyPage(): ReactElement {
   const [query] = useSearchParams();
   const { may } = usePermissions();
   const buckets = useBuckets();
-  const permitted = usePermittedBuckets('inspect');
+  const permitted = usePermittedBuckets('inspect', 'read');
   const bucket = query.get('bucket') || (permitted?.[0]?.name ?? 'default');
   const target = keyOfQuery(bucket, query);
   const content = (): ReactElement => {
     if (target === undefined) return <NoKeyChosen bucket={bucket} />;
-    if (!may('inspect', bucket, guardedKey(target)))
-      return <Denied requires="the inspect permission on this key" />;
-    return <InspectedKey key={keyLink('key', target)} target={target} />;
+    const hasHistory = buckets.data?.find(({ name }) => name === bucket)?.history !== undefined;
+    const showsHistory = hasHistory && may('read', bucket, guardedKey(target));
+    const showsReplicas = may('inspect', bucket, guardedKey(target));
+    if (!showsHistory && !showsReplicas)
+      return (
+        <Denied requires="the inspect permission on this key, or the read permission in a bucket with a history" />
+      );
+    return (
+      <Fragment key={keyLink('key', target)}>
+        {showsHistory && <HistoryCard target={target} />}
+        {showsReplicas && <InspectedKey target={target} />}
+      </Fragment>
+    );
   };
   return (
     <Page title="Key" description="Why do I get this value?">
@@ -49,7 +60,7 @@ function InspectedKey({ target }: { readonly target: LinkedKey }): ReactElement 
             <SummaryCard target={target} bucket={bucket} inspection={inspection} mayRead={mayRead} />
             <PlacementCard target={target} />
           </div>
-          <HistoryCard inspection={inspection} policy={bucket?.conflictPolicy} />
+          <GraphCard inspection={inspection} policy={bucket?.conflictPolicy} />
           <ReplicasCard
             target={target}
             inspection={inspection}

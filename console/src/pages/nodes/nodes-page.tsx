@@ -2,8 +2,8 @@
 
 import { Fragment, type ReactElement, useMemo } from 'react';
 import { useSearchParams } from 'wouter';
-import { useMachines } from '../../api/cluster-status.ts';
-import { useHealth, useTopology } from '../../api/queries.ts';
+import { useHealth, useMachines } from '../../api/cluster-status.ts';
+import { useTopology } from '../../api/queries.ts';
 import type { GetClusterHealthResponse, MemberHealth } from '../../gen/kindred/v1/diagnostic_pb.ts';
 import { NodeState } from '../../gen/kindred/v1/topology_pb.ts';
 import { countText, durationText, percentText, plural, sizeText } from '../../text/format.ts';

@@ -3,8 +3,8 @@
 import type { ReactElement } from 'react';
 import { useSearchParams } from 'wouter';
 import { warningsIn } from '../../../../src/core/warning.ts';
-import { useMachines } from '../../api/cluster-status.ts';
-import { useHealth, useTopology } from '../../api/queries.ts';
+import { useHealth, useMachines } from '../../api/cluster-status.ts';
+import { useTopology } from '../../api/queries.ts';
 import type { GetClusterHealthResponse, MemberHealth } from '../../gen/kindred/v1/diagnostic_pb.ts';
 import { NodeState, type Topology } from '../../gen/kindred/v1/topology_pb.ts';
 import { countText, listText, plural, sizeText } from '../../text/format.ts';

@@ -2,11 +2,11 @@ import { useQueries } from '@tanstack/react-query';
 import { ArrowRightLeft, CircleCheck, CircleHelp, OctagonAlert, TriangleAlert } from 'lucide-react';
 import type { ReactElement } from 'react';
 import { topology as topologyClient } from '../../api/clients.ts';
-import { useClusterStatus } from '../../api/cluster-status.ts';
+import { startingNodes, useClusterStatus } from '../../api/cluster-status.ts';
 import { timeoutMs, useBuckets } from '../../api/queries.ts';
 import type { Bucket } from '../../gen/kindred/v1/bucket_pb.ts';
 import { ChangeStep } from '../../gen/kindred/v1/cluster_pb.ts';
-import type { Topology } from '../../gen/kindred/v1/topology_pb.ts';
+import { NodeState, type Topology } from '../../gen/kindred/v1/topology_pb.ts';
 import type { MachineNode } from '../../text/machines.ts';
 import { copiesText } from '../../text/regions.ts';
 import { type Observations, verdictOf } from './verdict.ts';
@@ -37,11 +37,18 @@ export function VerdictBanner({
   unreported,
   isStale,
 }: VerdictProps): ReactElement {
-  const placed = usePlacements(topology.epoch);
-  const step = useClusterStatus().data?.change?.step ?? ChangeStep.UNSPECIFIED;
+  const buckets = usePlacedBuckets(topology.epoch);
+  const status = useClusterStatus().data;
+  const step = status?.change?.step ?? ChangeStep.UNSPECIFIED;
+  const starting = startingNodes(status);
+  const observations = {
+    nodes: topology.nodes.filter(({ id, state }) => state === NodeState.UP || !starting.includes(id)),
+    machines: machines.filter(({ state }) => state !== 'joining'),
+    unreported: unreported.filter((id) => !starting.includes(id)),
+  };
   const { tone, sentence } = isStale
     ? { tone: 'neutral' as const, sentence: 'The current state of the cluster is unknown.' }
-    : verdictOf({ nodes: topology.nodes, machines, ...placed, alarms, unreported, step });
+    : verdictOf({ ...observations, buckets, alarms, step });
   const Icon = icons[tone];
   return (
     <div className="overview-verdict" data-tone={tone}>
@@ -58,8 +65,8 @@ export function VerdictBanner({
   );
 }
 
-/** Returns one placement table for each replication factor or set of copies in use, or none until all of them have loaded. */
-function usePlacements(epoch: bigint): Pick<Observations, 'placements' | 'buckets'> {
+/** Loads one placement table for each replication factor or set of copies in use. Returns undefined until it has all of them. */
+function usePlacedBuckets(epoch: bigint): Observations['buckets'] {
   const buckets = useBuckets().data;
   const shapeOf = ({ replication, copies }: Bucket): string => `${replication} ${copiesText(copies)}`;
   const names = new Map(buckets?.map((bucket) => [shapeOf(bucket), bucket.name]));
@@ -69,15 +76,12 @@ function usePlacements(epoch: bigint): Pick<Observations, 'placements' | 'bucket
       queryFn: () => topologyClient.getPlacement({ bucket, allRegions: true }, { timeoutMs }),
     })),
   }).flatMap(({ data }) => data ?? []);
-  if (buckets === undefined || tables.length < names.size) return { placements: undefined };
+  if (buckets === undefined || tables.length < names.size) return undefined;
   const shapes = [...names.keys()];
-  return {
-    placements: tables,
-    buckets: buckets.flatMap((bucket) => {
-      const table = tables[shapes.indexOf(shapeOf(bucket))];
-      return table === undefined
-        ? []
-        : { name: bucket.name, levels: [bucket.defaultRead, bucket.defaultWrite], table };
-    }),
-  };
+  return buckets.flatMap((bucket) => {
+    const table = tables[shapes.indexOf(shapeOf(bucket))];
+    return table === undefined
+      ? []
+      : { name: bucket.name, levels: [bucket.defaultRead, bucket.defaultWrite], table };
+  });
 }

@@ -5,17 +5,14 @@ import { NodeState } from '../../gen/kindred/v1/topology_pb.ts';
 import { listText, percentText, plural } from '../../text/format.ts';
 import { hasShards, type MachineNode, shortNames } from '../../text/machines.ts';
 import { byRegion } from '../../text/regions.ts';
-import type { PlacementTable } from '../../ui/ring-slices.ts';
-import { type PlacedBucket, shortBuckets } from './regional-outage.ts';
+import { type PlacedBucket, type Shortage, shortagesOf } from './shortages.ts';
 
 export interface Observations {
   readonly nodes: readonly { readonly id: string; readonly state: NodeState; readonly datacenter?: string }[];
   /** Needed only if the cluster has shards. */
   readonly machines?: readonly MachineNode[];
-  /** One table for each replication factor in use. Undefined while any of them is unknown. */
-  readonly placements: readonly PlacementTable[] | undefined;
-  /** Needed only if the cluster has several regions. Undefined while any table is unknown. */
-  readonly buckets?: readonly PlacedBucket[] | undefined;
+  /** Undefined while any placement table is unknown. */
+  readonly buckets: readonly PlacedBucket[] | undefined;
   readonly alarms: number;
   /** The nodes without a health report, whose alarms are unknown. */
   readonly unreported: readonly string[];
@@ -49,7 +46,7 @@ export function verdictOf(observations: Observations): Verdict {
   return { tone: 'success', sentence: `${up}, and the cluster is healthy.` };
 }
 
-function outageVerdict({ nodes, machines = [], placements, buckets, step }: Observations): Verdict {
+function outageVerdict({ nodes, machines = [], buckets, step }: Observations): Verdict {
   const regions = byRegion(nodes, ({ datacenter }) => datacenter);
   // The observer can't tell whether a region is down or only cut off, in which case it still serves its own clients.
   const silent = regions
@@ -77,46 +74,38 @@ function outageVerdict({ nodes, machines = [], placements, buckets, step }: Obse
       : []),
     ...(suspect.length > 0 ? [`${subject(suspect, machines)} may be down`] : []),
   ].join(' and ');
-  if (placements === undefined) return { tone: 'warning', sentence: outage };
-  if (regions.length > 1 && buckets !== undefined) {
-    const serving = regions
-      .filter(([, members]) => members.some(({ state }) => state === NodeState.UP))
-      .map(([name]) => name);
-    const short =
-      shortageText(buckets, serving, failed, 'find') ??
-      shortageText(buckets, serving, [...failed, ...suspect], 'may find');
-    if (short !== undefined) return { tone: 'danger', sentence: `${outage}, so ${short}` };
-    if (step === ChangeStep.BOTH) return { tone: 'warning', sentence: outage };
-    const enough = `${listText(serving)} can still serve every bucket at its default levels`;
-    return { tone: 'warning', sentence: `${outage}, but ${enough}` };
-  }
-  const lost = lostQuorumText(placements, failed);
-  if (lost !== undefined) return { tone: 'danger', sentence: `${outage}, so ${lost} have no quorum` };
-  const atRisk = lostQuorumText(placements, [...failed, ...suspect]);
-  if (atRisk !== undefined) return { tone: 'danger', sentence: `${outage}, so ${atRisk} may have no quorum` };
+  if (buckets === undefined) return { tone: 'warning', sentence: outage };
+  const serving = regions
+    .filter(([, members]) => members.some(({ state }) => state === NodeState.UP))
+    .map(([name]) => name);
+  const shortage = (down: readonly string[], verb: string): string | undefined => {
+    const clauses = byRegion(serving, (region) => keysText(shortagesOf(buckets, region, down)))
+      .filter(([keys]) => keys !== '')
+      .map(([keys, alike]) => {
+        const through = regions.length > 1 ? ` through ${listText(alike)}` : '';
+        return `requests${through} ${verb} too few replicas for ${keys}`;
+      });
+    return clauses.length === 0 ? undefined : clauses.join(', and ');
+  };
+  const short = shortage(failed, 'find') ?? shortage([...failed, ...suspect], 'may find');
+  if (short !== undefined) return { tone: 'danger', sentence: `${outage}, so ${short}` };
   // The joint phase also requires a quorum of the new replicas, which the tables don't list.
   if (step === ChangeStep.BOTH) return { tone: 'warning', sentence: outage };
-  return { tone: 'warning', sentence: `${outage}, but every key still has a quorum` };
+  const enough =
+    regions.length > 1
+      ? `${listText(serving)} can still serve every bucket at its default levels`
+      : 'every key still has enough replicas';
+  return { tone: 'warning', sentence: `${outage}, but ${enough}` };
 }
 
-/** Describes the requests that can't meet their bucket's default level, with one clause for the regions that fare alike. */
-function shortageText(
-  buckets: readonly PlacedBucket[],
-  regions: readonly string[],
-  down: readonly string[],
-  verb: string,
-): string | undefined {
-  const clauses = byRegion(regions, (region) => {
-    const names = shortBuckets(buckets, region, down);
-    return names.length > 3
-      ? `${names.length} buckets`
-      : names.length === 0
-        ? ''
-        : `${names.length === 1 ? 'bucket' : 'buckets'} ${listText(names)}`;
-  }).flatMap(([names, alike]) =>
-    names === '' ? [] : `requests through ${listText(alike)} ${verb} too few replicas for keys in ${names}`,
-  );
-  return clauses.length === 0 ? undefined : clauses.join(', and ');
+/** Names every affected bucket, with one phrase for the buckets that fare alike. */
+function keysText(shortages: readonly Shortage[]): string {
+  const phrases = [...Map.groupBy(shortages, ({ share }) => share)].map(([share, alike]) => {
+    const keys = share === 1 ? 'the keys' : `about ${percentText(share)} of the keys`;
+    const names = alike.map(({ bucket }) => bucket);
+    return `${keys} in ${names.length === 1 ? 'bucket' : 'buckets'} ${listText(names)}`;
+  });
+  return phrases.join(' and for ');
 }
 
 function subject(ids: readonly string[], machines: readonly MachineNode[]): string {
@@ -125,25 +114,4 @@ function subject(ids: readonly string[], machines: readonly MachineNode[]): stri
   if (!machines.some(hasShards)) return `${ids.length} nodes`;
   const areWhole = names.every((name) => machines.some(({ id }) => id === name));
   return areWhole ? `${names.length} machines` : `${ids.length} shards`;
-}
-
-/** Describes the keys without a quorum. If the buckets differ, it describes those that are affected most. */
-function lostQuorumText(placements: readonly PlacementTable[], down: readonly string[]): string | undefined {
-  const shares = placements.map((table) => shareWithoutQuorum(table, down));
-  const worst = Math.max(0, ...shares);
-  if (worst === 0) return undefined;
-  const keys = worst === 1 ? 'the keys' : `about ${percentText(worst)} of the keys`;
-  if (shares.every((share) => share === worst)) return keys;
-  return `${keys} in buckets with ${plural(placements[shares.indexOf(worst)]?.replication ?? 0, 'replica')}`;
-}
-
-function shareWithoutQuorum({ nodes, homes, replication }: PlacementTable, down: readonly string[]): number {
-  const isUp = nodes.map(({ id }) => !down.includes(id));
-  let lacking = 0;
-  for (let first = 0; first < homes.length; first += replication) {
-    let up = 0;
-    for (let rank = 0; rank < replication; rank++) if (isUp[homes[first + rank] ?? -1]) up++;
-    if (2 * up <= replication) lacking++;
-  }
-  return (lacking * replication) / homes.length;
 }

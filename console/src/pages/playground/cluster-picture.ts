@@ -51,6 +51,7 @@ export function statusOf(cluster: Cluster, id: string): NodeStatus {
   const node = cluster.nodes.find((one) => one.id === id);
   switch (node?.process) {
     case 'ready':
+      if (node.isExternal) return { label: 'Running', tone: 'success' };
       if (isCutOff(cluster, id)) return { label: 'Cut off', tone: 'warning' };
       return node.hasSlowDisk
         ? { label: 'Slow disk', tone: 'warning' }

@@ -1,8 +1,11 @@
 import { ChevronRight, LoaderCircle } from 'lucide-react';
 import type { ReactElement } from 'react';
 import { Link, useSearchParams } from 'wouter';
+import { sentence } from '../../api/failure.ts';
+import { useBuckets } from '../../api/queries.ts';
 import { Button } from '../../ui/button.tsx';
 import { Card } from '../../ui/page.tsx';
+import { Notice } from '../../ui/states.tsx';
 import type { Act, PlaygroundState } from './control.ts';
 import { type Experiment, experimentsOn, type Progress, progressOf } from './experiments.ts';
 import { linkTo } from './timeline-card.tsx';
@@ -15,7 +18,8 @@ export function ExperimentCard({
   readonly act: Act;
 }): ReactElement {
   const [query, setQuery] = useSearchParams();
-  const node = query.get('node') ?? state.nodes.at(-1)?.id ?? '';
+  const node = query.get('node') ?? state.nodes.findLast(({ isExternal }) => !isExternal)?.id ?? '';
+  const bucket = useBuckets().data?.find(({ name }) => name === 'default');
   const after = Number(query.get('after'));
   const lastId = state.events.at(-1)?.id ?? 0;
   const experiments = experimentsOn(node, state.regions?.list.at(-1)?.name);
@@ -23,17 +27,23 @@ export function ExperimentCard({
   const experiment =
     after <= lastId ? experiments.find(({ name }) => name === query.get('experiment')) : undefined;
   if (experiment !== undefined) {
-    const progress = progressOf(experiment, state.events, after);
+    const progress = progressOf(experiment, state, after);
+    const isOver = progress.step === experiment.steps.length;
+    const obstacle = isOver || bucket === undefined ? undefined : experiment.obstacle?.(bucket, state);
     return (
       <Card
         title={experiment.title}
         actions={
           <Button small variant="quiet" onClick={() => setQuery({})}>
-            {progress.step === experiment.steps.length ? 'Done' : 'Leave'}
+            {isOver ? 'Done' : 'Leave'}
           </Button>
         }
       >
-        <CurrentStep experiment={experiment} progress={progress} act={act} />
+        {obstacle === undefined ? (
+          <CurrentStep experiment={experiment} progress={progress} act={act} />
+        ) : (
+          <Notice tone="warning">{obstacle}</Notice>
+        )}
       </Card>
     );
   }
@@ -71,6 +81,7 @@ interface StepProps {
 
 function CurrentStep({ experiment: { steps, conclusion }, progress, act }: StepProps): ReactElement {
   const step = steps[progress.step];
+  const { prompt, failure } = progress;
   return (
     <div className="stack playground-step">
       <div
@@ -82,18 +93,19 @@ function CurrentStep({ experiment: { steps, conclusion }, progress, act }: StepP
           <span key={button} data-done={index < progress.step} />
         ))}
       </div>
-      <p aria-live="polite">{step?.text ?? conclusion}</p>
+      {failure !== undefined && <Notice tone="warning">That didn't work. {sentence(failure)}</Notice>}
+      <p aria-live="polite">{(prompt ?? step)?.text ?? conclusion}</p>
       {step !== undefined && (
         <div className="row">
           {/* The button stays enabled while it waits, so that it keeps the keyboard focus for the next step. */}
           <Button
             autoFocus
-            variant={progress.isWaiting ? 'quiet' : 'primary'}
-            aria-disabled={progress.isWaiting}
-            {...(progress.isWaiting && { icon: LoaderCircle })}
-            onClick={() => progress.isWaiting || act(step.action)}
+            variant={prompt === undefined ? 'quiet' : 'primary'}
+            aria-disabled={prompt === undefined}
+            {...(prompt === undefined && { icon: LoaderCircle })}
+            onClick={() => prompt && act(prompt.action)}
           >
-            {progress.isWaiting ? step.until?.text : step.button}
+            {prompt?.button ?? step.until?.text}
           </Button>
         </div>
       )}

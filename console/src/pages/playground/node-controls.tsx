@@ -62,7 +62,18 @@ function NodeRow({
 }: ControlsProps & { readonly node: PlaygroundNode; onRemove(): void }): ReactElement {
   const { id, process } = node;
   const isDown = process === 'stopped';
-  const isAlone = node.cutFrom.length === state.nodes.length - 1;
+  const isAlone = node.cutFrom.length === state.sides.flat().length - 1;
+  if (node.isExternal) {
+    return (
+      <li>
+        <div>
+          <NodeName id={id} />
+          <small className="muted">{opinionText(state, id)}</small>
+        </div>
+        <small className="muted">Started by hand, so the Playground can't control it</small>
+      </li>
+    );
+  }
   // Each toggle is one element, so that it keeps the keyboard focus when its meaning changes.
   const buttons = [
     isDown
@@ -157,13 +168,14 @@ function opinionText(state: PlaygroundState, id: string): string {
 
 export function SplitDialog({ state, act, onClose }: ControlsProps & { onClose(): void }): ReactElement {
   const [chosen, setChosen] = useState<readonly string[]>([]);
+  const ids = state.nodes.filter(({ isExternal }) => !isExternal).map(({ id }) => id);
   return (
     <Dialog title="Split the network" onClose={onClose}>
       <p>
         The nodes that you select can reach each other, but not the rest. Clients can still reach both sides.
       </p>
       <div className="row playground-choices">
-        {state.nodes.map(({ id }) => (
+        {ids.map((id) => (
           <label key={id} className="row">
             <input
               type="checkbox"
@@ -180,7 +192,7 @@ export function SplitDialog({ state, act, onClose }: ControlsProps & { onClose()
         <Button onClick={onClose}>Cancel</Button>
         <Button
           variant="primary"
-          disabled={chosen.length === 0 || chosen.length === state.nodes.length}
+          disabled={chosen.length === 0 || chosen.length === ids.length}
           onClick={() => {
             act({ kind: 'cut', nodes: chosen });
             onClose();

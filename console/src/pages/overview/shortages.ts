@@ -1,4 +1,4 @@
-/** Works out which buckets each region can still serve at their default levels. */
+/** Works out which buckets the cluster or a region can still serve at their default levels. */
 
 import { ConsistencyLevel } from '../../gen/kindred/v1/types_pb.ts';
 import { type PlacementTable, regionsByRank } from '../../ui/ring-slices.ts';
@@ -11,24 +11,32 @@ export interface PlacedBucket {
   readonly table: PlacementTable;
 }
 
-/** Returns the names of the buckets in which a request through `region` finds too few replicas for some key. */
-export function shortBuckets(
+export interface Shortage {
+  readonly bucket: string;
+  /** The fraction of the keys that lack replicas for the bucket's default read or write level. */
+  readonly share: number;
+}
+
+/** Returns the buckets in which a request through `region` finds too few replicas for some key. */
+export function shortagesOf(
   buckets: readonly PlacedBucket[],
   region: string,
   down: readonly string[],
-): string[] {
+): Shortage[] {
   // Many buckets share a table and a level, and a table can have 65,536 partitions.
-  const known = new Map<PlacementTable, Map<ConsistencyLevel, boolean>>();
-  const isMet = (table: PlacementTable, level: ConsistencyLevel): boolean => {
-    const levels = known.get(table) ?? new Map<ConsistencyLevel, boolean>();
-    const met =
-      levels.get(level) ?? groupsOf(table, level, region).every((group) => isEnough(table, group, down));
-    known.set(table, levels.set(level, met));
-    return met;
+  const known = new Map<PlacementTable, Map<ConsistencyLevel, number>>();
+  const shareAt = (table: PlacementTable, level: ConsistencyLevel): number => {
+    const levels = known.get(table) ?? new Map<ConsistencyLevel, number>();
+    const share = levels.get(level) ?? shareLacking(table, groupsOf(table, level, region), down);
+    known.set(table, levels.set(level, share));
+    return share;
   };
   return buckets
-    .filter(({ table, levels }) => !levels.every((level) => isMet(table, level)))
-    .map(({ name }) => name);
+    .map(({ name, table, levels }) => ({
+      bucket: name,
+      share: Math.max(...levels.map((level) => shareAt(table, level))),
+    }))
+    .filter(({ share }) => share > 0);
 }
 
 /** A level needs `needed` of the replicas at these positions in a partition's list. */
@@ -65,13 +73,16 @@ function groupsOf(table: PlacementTable, level: ConsistencyLevel, region: string
   }
 }
 
-function isEnough(
+function shareLacking(
   { nodes, homes, replication }: PlacementTable,
-  { ranks, needed }: Group,
+  groups: readonly Group[],
   down: readonly string[],
-): boolean {
+): number {
   const isUp = nodes.map(({ id }) => !down.includes(id));
-  for (let first = 0; first < homes.length; first += replication)
-    if (ranks.filter((rank) => isUp[homes[first + rank] ?? -1]).length < needed) return false;
-  return true;
+  let lacking = 0;
+  for (let first = 0; first < homes.length; first += replication) {
+    const upIn = ({ ranks }: Group): number => ranks.filter((rank) => isUp[homes[first + rank] ?? -1]).length;
+    if (groups.some((group) => upIn(group) < group.needed)) lacking++;
+  }
+  return (lacking * replication) / homes.length;
 }
