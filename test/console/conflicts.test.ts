@@ -139,7 +139,7 @@ test('a merge keeps the metadata and expiry, and a write that arrives in the mea
   expect(await versionsOf('cart')).toMatchObject([{ body: { value: described }, expireTime: { seconds } }]);
 
   // The Key page remembers the first two siblings, which no replica stores anymore.
-  await page.getByRole('link', { name: 'Show the history' }).click();
+  await page.getByRole('link', { name: 'Show the versions' }).click();
   await page.getByText('Read the graph as text').click();
   await page.getByText(/\(milk tea eggs rye bread\) is a current version/).waitFor();
   await page.getByText(/n\d:\d+:\d+ \(milk bread\) was superseded by n\d/).waitFor();
@@ -236,7 +236,7 @@ test('keys, values and metadata that contain markup stay text', async () => {
   await click(page, 'Review the merge');
   await expectText(page.getByRole('dialog'));
   await click(page, 'Cancel');
-  await page.getByRole('link', { name: 'Show the history' }).click();
+  await page.getByRole('link', { name: 'Show the versions' }).click();
   await expectText(region(page, 'Version graph'));
   await expectText(region(page, 'Replica n2'));
   expect(await page.getByRole('textbox', { name: 'Key' }).inputValue()).toBe(key);
