@@ -16,7 +16,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         };
         let start = Instant::now();
         let scan = client.scan(bucket).prefix(prefix);
-        let scan = if limit == "0" { scan } else { scan.limit(limit.parse()?) };
+        let scan = if limit == "0" {
+            scan
+        } else {
+            scan.limit(limit.parse()?)
+        };
         let keys = match name {
             "keys" => drain(scan.keys()).await?,
             "values" => drain(scan.entries()).await?,
