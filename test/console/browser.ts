@@ -2,7 +2,7 @@
 
 import { existsSync } from 'node:fs';
 import { AxeBuilder } from '@axe-core/playwright';
-import { type Browser, type BrowserContextOptions, chromium, firefox, type Page } from 'playwright-core';
+import { type Browser, type BrowserContextOptions, chromium, type Page } from 'playwright-core';
 
 export const isFirefox: boolean = process.env['CONSOLE_BROWSER'] === 'firefox';
 const [name, variable, usualPath] = isFirefox
@@ -22,19 +22,29 @@ export async function launchBrowser({
   if (!existsSync(executablePath)) {
     throw new Error(`${executablePath} doesn't exist: install ${name}, or set ${variable} to its path`);
   }
-  // This channel drives a stock Firefox over WebDriver BiDi.
-  if (isFirefox) return await firefox.launch({ executablePath, channel: 'moz-firefox' });
+  if (isFirefox) return await launchFirefox();
   return await chromium.launch({
     executablePath,
     ignoreDefaultArgs: hasPageCache ? ['--disable-back-forward-cache'] : [],
   });
 }
 
+/**
+ * Drives a stock Firefox over WebDriver BiDi. Later releases of Playwright emulate media features, which Firefox ESR can't do, so
+ * `.ci/install firefox` unpacks the last one that doesn't.
+ */
+async function launchFirefox(): Promise<Browser> {
+  const driver = new URL('../../node_modules/.cache/playwright-esr/index.mjs', import.meta.url);
+  const { firefox } = (await import(driver.href)) as typeof import('playwright-core');
+  const firefoxUserPrefs = { 'ui.prefersReducedMotion': 1 };
+  return await firefox.launch({ executablePath, channel: 'moz-firefox', firefoxUserPrefs });
+}
+
 export interface Tab extends AsyncDisposable {
   readonly page: Page;
   /** The errors in the browser's console, including uncaught exceptions and violations of the content security policy. */
   readonly errors: string[];
-  /** Returns the serious and critical accessibility violations in both themes. */
+  /** Returns the serious and critical accessibility violations. Chromium checks both themes. */
   violations(): Promise<string[]>;
 }
 
@@ -45,7 +55,7 @@ export async function openTab(
 ): Promise<Tab> {
   const context = await browser.newContext({
     viewport: { width: 1280, height: 800 },
-    reducedMotion: 'reduce',
+    ...(!isFirefox && { reducedMotion: 'reduce' }),
     ...options,
   });
   // This timeout only catches hangs. A busy machine can be ten times slower than an idle one.
@@ -62,8 +72,8 @@ export async function openTab(
 
 async function violationsOf(page: Page): Promise<string[]> {
   const found: string[] = [];
-  for (const colorScheme of ['dark', 'light'] as const) {
-    await page.emulateMedia({ colorScheme });
+  for (const colorScheme of isFirefox ? (['light'] as const) : (['dark', 'light'] as const)) {
+    if (!isFirefox) await page.emulateMedia({ colorScheme });
     const axe = new AxeBuilder({ page }).setLegacyMode();
     // Only the colors differ between the themes.
     const { violations } = await (colorScheme === 'dark' ? axe.withRules('color-contrast') : axe).analyze();

@@ -19,7 +19,7 @@ import {
 } from '../../src/gen/kindred/v1/access.ts';
 import { ClusterServiceDefinition } from '../../src/gen/kindred/v1/cluster.ts';
 import { quickFlags, RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
-import { consoleFlags, launchBrowser, openTab } from './browser.ts';
+import { consoleFlags, isFirefox, launchBrowser, openTab } from './browser.ts';
 
 type Change = NonNullable<AccessChange['change']>;
 
@@ -149,7 +149,8 @@ test('a revoked token leads back to the form', async () => {
   expect(tab.errors).toEqual([]);
 });
 
-test('the Back button shows nothing after a sign-out, even while the node is unreachable', async () => {
+// Only Chromium's own protocol can follow a page that the cache restores.
+test.skipIf(isFirefox)('the Back button shows nothing after a sign-out, even while the node is unreachable', async () => {
   await using caching = await launchBrowser({ hasPageCache: true });
   await using tab = await openTab(caching, `${base}/data?bucket=store&key=carts/ann`);
   const { page } = tab;
