@@ -141,7 +141,7 @@ impl Attempt {
 
     fn wrote_linearizable(&self) {
         if let Some((client, bucket)) = self.writer.as_deref()
-            && let Some(router) = &client.inner.router
+            && let Some(router) = &client.inner.endpoints().router
         {
             router.wrote_linearizable(client, bucket);
         }

@@ -234,12 +234,12 @@ async fn send_all<I: Items>(
         for item in &mut pending {
             item.failed = None;
         }
-        let ended = match attempts.connection(&inner.endpoints, None).await {
+        let ended = match attempts.connection(&inner.endpoints(), None).await {
             Ok(connection) => {
                 let round = round(items, trace, &connection, &attempts, &mut pending, deliver);
                 let window =
                     (I::KIND == Kind::Read && attempts.are_left()).then_some(Duration::ZERO);
-                let monitor = &inner.endpoints.monitor;
+                let monitor = &inner.endpoints().monitor;
                 let mut flight = monitor.begin(&connection.endpoint, Load::WaitingCall, window);
                 let ended = tokio::select! {
                     biased;

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -58,9 +57,6 @@ pub(crate) struct Batcher {
     /// Each batched call holds a permit until the node responds or the stream ends, even if the call is canceled.
     permits: Arc<Semaphore>,
     state: Arc<Mutex<State>>,
-    /// The runtime that drives the endpoint's connection also drives its streams. A caller's runtime could stop while
-    /// calls from other runtimes are on the stream.
-    runtime: Handle,
     /// The tasks that drive the streams. They are aborted when the client is dropped.
     drivers: Mutex<JoinSet<()>>,
 }
@@ -105,7 +101,6 @@ impl Batcher {
                 values_paused_until: now,
                 stream: None,
             })),
-            runtime: Handle::current(),
             drivers: Mutex::default(),
         }
     }
@@ -197,7 +192,7 @@ impl Batcher {
         };
         let mut drivers = lock(&self.drivers);
         while drivers.try_join_next().is_some() {}
-        drivers.spawn_on(driver.run(transport.clone()), &self.runtime);
+        drivers.spawn(driver.run(transport.clone()));
     }
 }
 

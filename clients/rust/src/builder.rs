@@ -8,9 +8,9 @@ use tonic::Code;
 
 use crate::client::Inner;
 use crate::connection::{Authorization, STREAM_WINDOW_BYTES, TokenSource};
-use crate::endpoints::Endpoints;
+use crate::endpoints::{Endpoints, Settings};
+use crate::runtimes::Runtimes;
 use crate::error::{Error, Kind};
-use crate::placement::Router;
 use crate::regions::RegionOptions;
 use crate::resolver::Resolver;
 use crate::trace::TraceSource;
@@ -285,9 +285,7 @@ impl ClientBuilder {
         let warning = PlaintextWarning(AtomicBool::new(
             self.token.is_some() && !self.allow_plaintext_token,
         ));
-        let authorization = Authorization::new(self.token);
-        authorization.cluster.limit_to(self.timeout);
-        authorization
+        Authorization::new(self.token.clone())
             .value()
             .map_err(|status| invalid(status.message().to_owned()))?;
         #[cfg(feature = "tls")]
@@ -306,21 +304,23 @@ impl ClientBuilder {
             }
             target("http", address)
         };
-        let endpoints = Endpoints::new(addresses, Box::new(connector), authorization, regions)
+        let settings = Settings {
+            connector: Box::new(connector),
+            token: self.token,
+            regions,
+            timeout: self.timeout,
+            direct_routing: self.direct_routing,
+        };
+        let endpoints = Endpoints::new(addresses, settings)
             .map_err(|error| {
                 let cause = crate::connection::innermost(&error);
                 invalid(format!(
                     "invalid endpoint or TLS settings (an endpoint must be host:port): {cause}"
                 ))
             })?;
-        let router = match self.direct_routing {
-            Some(on) => on.then(Router::default),
-            None => Some(Router::optional()),
-        };
         Ok(Client {
             inner: Arc::new(Inner {
-                endpoints,
-                router,
+                runtimes: Runtimes::new(endpoints),
                 batching: self.batching.unwrap_or(self.attempts > 1),
                 trace_source: self.trace_source,
                 resolvers: self.resolvers,

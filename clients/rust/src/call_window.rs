@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -33,8 +32,6 @@ struct State {
     progress_at: Instant,
     stuck: Duration,
     is_watched: bool,
-    /// The endpoint's runtime watches for stuck calls, because a caller's runtime could stop while other calls wait.
-    runtime: Handle,
 }
 
 impl State {
@@ -96,7 +93,6 @@ impl CallWindow {
             progress_at: Instant::now(),
             stuck: STUCK,
             is_watched: false,
-            runtime: Handle::current(),
         })))
     }
 
@@ -156,7 +152,7 @@ impl CallWindow {
             state.admit();
         }
         if !std::mem::replace(&mut state.is_watched, true) {
-            state.runtime.spawn(self.clone().watch());
+            tokio::spawn(self.clone().watch());
         }
         Waiter {
             window: self,

@@ -15,11 +15,12 @@ use crate::error::{Error, Kind};
 use crate::field::Field;
 use crate::lock::Acquire;
 use crate::operation::{Delete, Expiry, Get, Put, Touch};
-use crate::placement::{Placement, Route, Router};
+use crate::placement::{Placement, Route};
 use crate::proto;
 use crate::request::{self, Call, Request};
 use crate::resolver::Resolver;
 use crate::retry::{self, Attempts, Budget};
+use crate::runtimes::Runtimes;
 use crate::start_deadline::Resend;
 use crate::trace::TraceSource;
 use crate::update_queue::UpdateQueue;
@@ -34,6 +35,8 @@ use crate::{
 /// Cloning is cheap. Clones share the connections, which close when the last clone is dropped. Operations are builders:
 /// `.await` runs them, and dropping the future cancels them. To use a key group, pass `bucket/group` wherever a method
 /// takes a bucket.
+///
+/// Any number of tokio runtimes can share a client, at the same time or one after another. Each gets its own connections.
 ///
 /// ```no_run
 /// use kindred_client::{Client, GetResult};
@@ -55,8 +58,7 @@ pub struct Client {
 }
 
 pub(crate) struct Inner {
-    pub(crate) endpoints: Endpoints,
-    pub(crate) router: Option<Router>,
+    pub(crate) runtimes: Runtimes,
     pub(crate) batching: bool,
     pub(crate) trace_source: Option<TraceSource>,
     pub(crate) resolvers: HashMap<String, Arc<dyn Resolver>>,
@@ -310,7 +312,7 @@ impl Client {
         retry::run(
             Kind::Read,
             inner.budget(),
-            &inner.endpoints,
+            &inner.endpoints(),
             None,
             |connection, remaining, _| {
                 let mut timed = trace.request(request.clone());
@@ -331,7 +333,7 @@ impl Client {
     pub async fn placement(&self, bucket: &str) -> Result<Arc<Placement>, Error> {
         let (bucket, _) = request::split_place(bucket.to_owned());
         Placement::fetch(
-            &self.inner.endpoints,
+            &self.inner.endpoints(),
             self.inner.budget(),
             &bucket,
             Vec::new(),
@@ -356,7 +358,7 @@ impl Client {
     /// ```
     pub async fn transport(&self) -> Result<Transport, Error> {
         let mut attempts = Attempts::new(Kind::Read, self.inner.budget());
-        let connection = attempts.connection(&self.inner.endpoints, None).await?;
+        let connection = attempts.connection(&self.inner.endpoints(), None).await?;
         Ok(connection.transport)
     }
 }
@@ -427,7 +429,8 @@ impl Client {
         budget: Budget,
         route: Route,
     ) -> Option<Arc<Endpoint>> {
-        let router = self.inner.router.as_ref()?;
+        let endpoints = self.inner.endpoints();
+        let router = endpoints.router.as_ref()?;
         router.replica_for(self, budget, key, route).await
     }
 
@@ -437,7 +440,7 @@ impl Client {
     }
 
     pub(crate) fn learn_epoch(&self, key: &proto::Key, topology_epoch: Option<u64>) {
-        if let (Some(router), Some(epoch)) = (&self.inner.router, topology_epoch) {
+        if let (Some(router), Some(epoch)) = (&self.inner.endpoints().router, topology_epoch) {
             router.layout_seen(self, &key.bucket, epoch);
         }
     }
@@ -450,6 +453,10 @@ impl fmt::Debug for Client {
 }
 
 impl Inner {
+    pub(crate) fn endpoints(&self) -> Arc<Endpoints> {
+        self.runtimes.current()
+    }
+
     pub(crate) fn resolver_of(&self, bucket: &str) -> Option<Arc<dyn Resolver>> {
         self.resolvers.get(request::bucket_name(bucket)).cloned()
     }

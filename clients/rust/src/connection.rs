@@ -152,6 +152,7 @@ impl Connection {
 /// therefore connects and reconnects explicitly.
 pub(crate) struct Endpoint {
     pub(crate) address: String,
+    pub(crate) target: tonic::transport::Endpoint,
     pub(crate) pool: StreamPool,
     /// Carries the renewals and releases of locks, so that they never wait behind other calls.
     pub(crate) leases: StreamPool,
@@ -183,21 +184,21 @@ struct State {
 impl Endpoint {
     pub(crate) fn new(
         address: String,
-        pool: StreamPool,
-        leases: StreamPool,
-        batcher: Batcher,
+        target: tonic::transport::Endpoint,
+        authorization: &Authorization,
         changed: Arc<watch::Sender<()>>,
         expected: Arc<AtomicU64>,
-        cluster: Arc<ClusterChoice>,
     ) -> Self {
+        let for_streams = authorization.for_node(Arc::clone(&expected));
         Self {
             address,
-            pool,
-            leases,
-            batcher,
+            pool: StreamPool::new(target.clone(), for_streams.clone()),
+            leases: StreamPool::new(target.clone(), for_streams),
+            target,
+            batcher: Batcher::new(authorization.clone()),
             expected,
             received: Arc::default(),
-            cluster,
+            cluster: Arc::clone(&authorization.cluster),
             health: Mutex::default(),
             state: Mutex::default(),
             wanted: Notify::new(),
@@ -209,7 +210,6 @@ impl Endpoint {
     /// Keeps the endpoint connected until the task is aborted.
     pub(crate) async fn keep_connected(
         &self,
-        target: tonic::transport::Endpoint,
         authorization: Authorization,
         on_connected: impl Fn(),
     ) {
@@ -217,10 +217,10 @@ impl Endpoint {
         let mut has_broken = false;
         loop {
             // tonic connects without waiting for the server's handshake, and its errors don't reveal a wrong protocol.
-            let connected = if has_broken && serves_http1(&target).await {
+            let connected = if has_broken && serves_http1(&self.target).await {
                 Err(HTTP_PORT.to_owned())
             } else {
-                self.connect(&target).await
+                self.connect(&self.target).await
             };
             match connected {
                 Ok((channel, socket)) => {

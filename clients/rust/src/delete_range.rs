@@ -97,7 +97,7 @@ async fn start(
     let mut attempts = Attempts::new(Kind::Write, until_timeout(client));
     let mut backoff = Backoff::new(POLL_FIRST, POLL_MAX);
     loop {
-        let error = match attempts.connection(&client.inner.endpoints, None).await {
+        let error = match attempts.connection(&client.inner.endpoints(), None).await {
             Ok(connection) => {
                 let mut stub = OperationServiceClient::new(connection.transport.clone());
                 let call = stub.start_delete(request.clone());

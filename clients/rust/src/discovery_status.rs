@@ -27,10 +27,11 @@ impl Client {
     /// them yet.
     #[must_use]
     pub fn discovery_problem(&self) -> Option<String> {
-        if self.inner.router.is_none() {
+        let endpoints = self.inner.endpoints();
+        if endpoints.router.is_none() {
             return Some("direct routing is turned off in this client".to_owned());
         }
-        let status = &self.inner.endpoints.discovery;
+        let status = &endpoints.discovery;
         let not_offered = status.not_offered.lock();
         let not_offered = not_offered.unwrap_or_else(PoisonError::into_inner).clone();
         not_offered.or_else(|| status.unreachable())

@@ -8,14 +8,14 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
-use crate::batcher::{Batcher, CALLS_MIN};
+use crate::batcher::CALLS_MIN;
 use crate::cluster_choice::ClusterChoice;
-use crate::connection::{Authorization, Connection, Endpoint};
+use crate::connection::{Authorization, Connection, Endpoint, TokenSource};
 use crate::discovery_status::DiscoveryStatus;
 use crate::monitor::Monitor;
 use crate::no_connection::{self, NoConnection};
+use crate::placement::Router;
 use crate::regions::{RegionOptions, Regions};
-use crate::stream_pool::StreamPool;
 
 /// The number of consecutive calls that a busy client sends to one endpoint. Alternating on every call would split each
 /// burst of calls into smaller batches, which cost the nodes more.
@@ -25,9 +25,19 @@ const RUN_CALLS: usize = 128;
 pub(crate) type Connector =
     Box<dyn Fn(&str) -> Result<tonic::transport::Endpoint, tonic::transport::Error> + Send + Sync>;
 
-/// A client's endpoints: the configured ones, used in round-robin order, and the discovered ones.
+/// The settings that the endpoints of all runtimes share.
+pub(crate) struct Settings {
+    pub(crate) connector: Connector,
+    pub(crate) token: Option<TokenSource>,
+    pub(crate) regions: RegionOptions,
+    pub(crate) timeout: Duration,
+    pub(crate) direct_routing: Option<bool>,
+}
+
+/// A client's endpoints in one runtime: the configured ones, used in round-robin order, and the discovered ones.
 pub(crate) struct Endpoints {
     given: Vec<Arc<Endpoint>>,
+    pub(crate) router: Option<Router>,
     pub(crate) regions: Arc<Regions>,
     pub(crate) cluster: Arc<ClusterChoice>,
     pub(crate) monitor: Arc<Monitor>,
@@ -37,7 +47,7 @@ pub(crate) struct Endpoints {
     /// Replaces `next` for first attempts while the client is busy. Each position lasts for `RUN_CALLS` calls.
     next_in_runs: AtomicUsize,
     changed: Arc<watch::Sender<()>>,
-    connector: Connector,
+    settings: Arc<Settings>,
     authorization: Authorization,
     /// The tasks that maintain the connections. They are aborted when the client is dropped.
     tasks: Mutex<JoinSet<()>>,
@@ -52,15 +62,46 @@ struct Maintained {
 impl Endpoints {
     pub(crate) fn new(
         addresses: Vec<String>,
-        connector: Connector,
-        authorization: Authorization,
-        options: RegionOptions,
+        settings: Settings,
     ) -> Result<Self, tonic::transport::Error> {
+        let target = |address: String| Ok(((settings.connector)(&address)?, address));
+        let targets: Result<_, _> = addresses.into_iter().map(target).collect();
+        Ok(Self::start(targets?, Arc::new(settings)))
+    }
+
+    /// Connects to the same nodes from the current runtime.
+    pub(crate) fn for_current_runtime(&self) -> Self {
+        let targets = self.given.iter();
+        let targets = targets.map(|one| (one.target.clone(), one.address.clone()));
+        let started = Self::start(targets.collect(), Arc::clone(&self.settings));
+        // The configured endpoints may all have left the cluster.
+        let learned = self.learned.read().unwrap_or_else(PoisonError::into_inner);
+        for (address, Maintained { endpoint, .. }) in learned.iter() {
+            started.at(address, Some(endpoint.expected.load(Ordering::Relaxed)));
+        }
+        started
+    }
+
+    /// Returns true if the runtime has ended, and so has dropped the tasks.
+    pub(crate) fn have_stopped(&self) -> bool {
+        let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        while tasks.try_join_next().is_some() {}
+        tasks.is_empty()
+    }
+
+    fn start(addresses: Vec<(tonic::transport::Endpoint, String)>, settings: Arc<Settings>) -> Self {
+        let options = settings.regions.clone();
+        let authorization = Authorization::new(settings.token.clone());
+        authorization.cluster.limit_to(settings.timeout);
         let first = rand::random_range(0..addresses.len().max(1));
         let changed = Arc::new(watch::Sender::new(()));
         let cluster = Arc::clone(&authorization.cluster);
         let mut endpoints = Self {
             given: Vec::new(),
+            router: match settings.direct_routing {
+                Some(on) => on.then(Router::default),
+                None => Some(Router::optional()),
+            },
             regions: Regions::new(
                 Vec::new(),
                 Arc::clone(&changed),
@@ -74,14 +115,14 @@ impl Endpoints {
             next: AtomicUsize::new(first),
             next_in_runs: AtomicUsize::new(first * RUN_CALLS),
             changed: Arc::clone(&changed),
-            connector,
+            settings,
             authorization,
             tasks: Mutex::default(),
         };
         endpoints.given = addresses
             .into_iter()
-            .map(|address| Ok(endpoints.open(address, 0, None)?.endpoint))
-            .collect::<Result<_, _>>()?;
+            .map(|(target, address)| endpoints.open(target, address, 0, None).endpoint)
+            .collect();
         let surveys = Arc::clone(&cluster).start(&endpoints.given, Arc::clone(&changed));
         endpoints.regions = Regions::new(endpoints.given.clone(), changed, cluster, &options);
         let tasks = endpoints
@@ -93,7 +134,7 @@ impl Endpoints {
         if endpoints.regions.is_restricted {
             tasks.spawn(Arc::clone(&endpoints.regions).monitor(options));
         }
-        Ok(endpoints)
+        endpoints
     }
 
     /// Returns the configured endpoints that calls may use, which are those in the client's cluster and current region.
@@ -139,9 +180,8 @@ impl Endpoints {
             self.cluster.expire();
         }
         let discovery = Some(Arc::clone(&self.discovery));
-        let opened = self
-            .open(address.to_owned(), identity.unwrap_or(0), discovery)
-            .ok()?;
+        let target = (self.settings.connector)(address).ok()?;
+        let opened = self.open(target, address.to_owned(), identity.unwrap_or(0), discovery);
         let endpoint = Arc::clone(&opened.endpoint);
         learned.insert(address.to_owned(), opened);
         Some(endpoint)
@@ -320,25 +360,15 @@ impl Endpoints {
     /// `discovery` is `None` for a configured endpoint.
     fn open(
         &self,
+        target: tonic::transport::Endpoint,
         address: String,
         identity: u64,
         discovery: Option<Arc<DiscoveryStatus>>,
-    ) -> Result<Maintained, tonic::transport::Error> {
-        let target = (self.connector)(&address)?;
+    ) -> Maintained {
         let expected = Arc::new(AtomicU64::new(identity));
-        let for_streams = self.authorization.for_node(Arc::clone(&expected));
-        let leases = StreamPool::new(target.clone(), for_streams.clone());
-        let pool = StreamPool::new(target.clone(), for_streams);
-        let batcher = Batcher::new(self.authorization.clone());
-        let endpoint = Arc::new(Endpoint::new(
-            address,
-            pool,
-            leases,
-            batcher,
-            Arc::clone(&self.changed),
-            expected,
-            Arc::clone(&self.cluster),
-        ));
+        let changed = Arc::clone(&self.changed);
+        let endpoint = Endpoint::new(address, target, &self.authorization, changed, expected);
+        let endpoint = Arc::new(endpoint);
         self.monitor.add(&endpoint);
         let maintained = Arc::clone(&endpoint);
         let authorization = self.authorization.clone();
@@ -347,7 +377,7 @@ impl Endpoints {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .spawn(async move {
-                let connected = maintained.keep_connected(target, authorization, || {
+                let connected = maintained.keep_connected(authorization, || {
                     if let Some(discovery) = &discovery {
                         discovery.reached();
                     }
@@ -358,7 +388,7 @@ impl Endpoints {
                     maintained.leases.close_idle()
                 );
             });
-        Ok(Maintained { endpoint, task })
+        Maintained { endpoint, task }
     }
 }
 
@@ -379,13 +409,14 @@ mod tests {
         }
         let connector =
             |address: &str| tonic::transport::Endpoint::from_shared(format!("http://{address}"));
-        let endpoints = Endpoints::new(
-            addresses[..1].to_vec(),
-            Box::new(connector),
-            Authorization::new(None),
-            RegionOptions::default(),
-        )
-        .unwrap();
+        let settings = Settings {
+            connector: Box::new(connector),
+            token: None,
+            regions: RegionOptions::default(),
+            timeout: Duration::from_secs(5),
+            direct_routing: None,
+        };
+        let endpoints = Endpoints::new(addresses[..1].to_vec(), settings).unwrap();
         let before: Vec<_> = addresses
             .iter()
             .map(|one| endpoints.at(one, None).unwrap())

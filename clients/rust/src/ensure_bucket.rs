@@ -188,7 +188,7 @@ impl EnsureBucket {
             let budget = inner.budget();
             let find =
                 |connection, _, _| async move { self.find(&connection, budget.deadline).await };
-            let found = retry::run(Kind::Read, budget, &inner.endpoints, None, find).await;
+            let found = retry::run(Kind::Read, budget, &inner.endpoints(), None, find).await;
             if let Some(bucket) = found.map_err(|error| error.with_outcome(outcome))? {
                 return self.check(&bucket).map(|()| false);
             }
@@ -200,7 +200,7 @@ impl EnsureBucket {
                 attempts: 1,
                 deadline,
             };
-            let Err(error) = retry::run(Kind::Write, budget, &inner.endpoints, None, create).await
+            let Err(error) = retry::run(Kind::Write, budget, &inner.endpoints(), None, create).await
             else {
                 return Ok(true);
             };
@@ -223,7 +223,7 @@ impl EnsureBucket {
     /// Waits until every reachable endpoint has the bucket, which another process may still be creating.
     async fn wait_for_endpoints(&self, deadline: Instant) -> Result<(), Error> {
         let inner = &self.client.inner;
-        for connection in inner.endpoints.reachable(inner.timeout).await {
+        for connection in inner.endpoints().reachable(inner.timeout).await {
             let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_MAX);
             // Skip an endpoint that fails. It can't serve other requests either until it has recovered.
             while let Ok(None) = self.find(&connection, inner.budget().deadline).await {
@@ -247,7 +247,7 @@ impl EnsureBucket {
         let mut stub = BucketServiceClient::new(connection.transport.clone());
         let name = self.request.name.clone();
         let call = stub.get_bucket(proto::GetBucketRequest { name });
-        let monitor = &self.client.inner.endpoints.monitor;
+        let monitor = &self.client.inner.endpoints().monitor;
         let mut flight = monitor.begin(
             &connection.endpoint,
             Load::WaitingCall,

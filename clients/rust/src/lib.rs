@@ -99,6 +99,7 @@ mod resolver;
 mod results;
 mod resumed;
 mod retry;
+mod runtimes;
 mod scan;
 mod session;
 mod socket;

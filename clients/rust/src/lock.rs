@@ -383,8 +383,12 @@ impl Lock {
     /// Waits until the lock is lost, expires or is released. When it returns, stop any work that needs the lock.
     pub async fn lost(&self) {
         let mut state = self.held.state.subscribe();
-        // This can't fail, because the channel's sender lives as long as this lock.
-        let _ = state.wait_for(Option::is_none).await;
+        tokio::select! {
+            // This can't fail, because the channel's sender lives as long as this lock.
+            _ = state.wait_for(Option::is_none) => {}
+            // The runtime that renews the lock may be idle or gone.
+            () = expire(Arc::clone(&self.held)) => {}
+        }
     }
 
     /// Stores a value in the lock's bucket and attaches the key to the lock. The key vanishes when the lock is released
@@ -491,10 +495,13 @@ impl Held {
 
 /// Ends the lock when its lease does.
 async fn expire(held: Arc<Held>) {
-    let Some(until) = *held.state.borrow() else {
-        return;
-    };
-    sleep_until(until).await;
+    loop {
+        let until = *held.state.borrow();
+        match until.filter(|&until| Instant::now() < until) {
+            Some(until) => sleep_until(until).await,
+            None => break,
+        }
+    }
     held.state.send_replace(None);
 }
 

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
@@ -35,8 +34,6 @@ pub(crate) const SILENT_CODES: [Code; 4] = [
 
 /// The monitor ticks only while the client is in use and has more than one endpoint.
 pub(crate) struct Monitor {
-    /// Probes run here, because a caller's own runtime may shut down before they end.
-    runtime: Handle,
     has_several: AtomicBool,
     /// Lock this before the health of an endpoint, and that before `clock`.
     state: Mutex<State>,
@@ -126,7 +123,6 @@ impl Drop for Flight<'_> {
 impl Monitor {
     pub(crate) fn new() -> Self {
         Self {
-            runtime: Handle::current(),
             has_several: AtomicBool::new(false),
             state: Mutex::default(),
             clock: Mutex::default(),
@@ -276,7 +272,7 @@ impl Monitor {
         }
         let (monitor, endpoint, sent_at) = (Arc::clone(self), Arc::clone(endpoint), Instant::now());
         health.probe_sent(sent_at);
-        self.runtime.spawn(async move {
+        tokio::spawn(async move {
             let response = send_probe(&endpoint).await;
             let (mut health, now) = (endpoint.health(), Instant::now());
             if let Some(response) = response.filter(|_| !health.is_ejected) {

@@ -349,6 +349,7 @@ impl<T> Touch<T> {
             }),
             context: bytes::Bytes::new(),
             options: Some(options.into()),
+            return_value: None,
         };
         Self {
             target,

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use prost::Message as _;
+use tokio::runtime::{Handle, Id};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep_until};
@@ -72,8 +73,8 @@ struct Inner {
     client: Client,
     in_flight: usize,
     permits: Semaphore,
-    /// The open stream of each endpoint.
-    streams: Mutex<HashMap<String, OpenStream>>,
+    /// The open stream of each endpoint, in each runtime.
+    streams: Mutex<HashMap<(Id, String), OpenStream>>,
     /// The tasks that drive the streams. They are aborted when the pipeline is dropped.
     drivers: Mutex<JoinSet<()>>,
 }
@@ -192,7 +193,7 @@ impl Call for Pipeline {
         let response = retry::run(
             R::KIND,
             budget,
-            &client.inner.endpoints,
+            &client.inner.endpoints(),
             replica,
             |connection, remaining, unknown| {
                 let mut operation = operation.clone();
@@ -262,7 +263,8 @@ impl Inner {
             reply,
         };
         let mut streams = self.streams();
-        let entry = match streams.get(connection.address()) {
+        let place = (Handle::current().id(), connection.address().to_owned());
+        let entry = match streams.get(&place) {
             Some(stream) => match stream.entries.send(entry) {
                 Ok(()) => return (response, stream.token.clone()),
                 Err(error) => error.0,
@@ -281,7 +283,8 @@ impl Inner {
             responded_at: Arc::clone(&responded_at),
             _accepting: accepting,
         };
-        streams.insert(connection.address().to_owned(), stream);
+        streams.retain(|_, stream| !stream.entries.is_closed());
+        streams.insert(place, stream);
         let mut drivers = self.drivers.lock().unwrap_or_else(PoisonError::into_inner);
         while drivers.try_join_next().is_some() {}
         let (client, connection) = (self.client.clone(), connection.clone());
@@ -309,8 +312,8 @@ impl Inner {
 
     /// Returns the token that a new stream would use.
     fn token(&self) -> Token {
-        let authorization = self.client.inner.endpoints.authorization();
-        authorization.value().ok().flatten()
+        let endpoints = self.client.inner.endpoints();
+        endpoints.authorization().value().ok().flatten()
     }
 
     /// Returns true if the client's token has changed since a stream was opened with `token`. In that case, later
@@ -319,17 +322,12 @@ impl Inner {
         if self.token().as_ref() == token {
             return false;
         }
-        let mut streams = self.streams();
-        if streams
-            .get(address)
-            .is_some_and(|stream| stream.token.as_ref() == token)
-        {
-            streams.remove(address);
-        }
+        self.streams()
+            .retain(|(_, own), stream| own != address || stream.token.as_ref() != token);
         true
     }
 
-    fn streams(&self) -> std::sync::MutexGuard<'_, HashMap<String, OpenStream>> {
+    fn streams(&self) -> std::sync::MutexGuard<'_, HashMap<(Id, String), OpenStream>> {
         self.streams.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -290,17 +290,17 @@ impl Router {
         key: &proto::Key,
         route: Route,
     ) -> Option<Arc<Endpoint>> {
-        let regions = &client.inner.endpoints.regions;
+        let endpoints = &client.inner.endpoints();
         let take =
             |flag: &AtomicBool| flag.load(Ordering::Relaxed) && flag.swap(false, Ordering::Relaxed);
-        if take(&regions.has_switched) || take(&client.inner.endpoints.cluster.has_switched) {
+        if take(&endpoints.regions.has_switched) || take(&endpoints.cluster.has_switched) {
             self.tables
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
                 .clear();
         }
         if self.is_optional {
-            return self.member(client, key, route);
+            return self.member(client, endpoints, key, route);
         }
         let table = self.table(&key.bucket);
         if table.placement().is_none() {
@@ -311,7 +311,6 @@ impl Router {
             let _ = timeout(FIRST_WITHIN.min(remaining / 2), table.next_fetch_at.lock()).await;
         }
         let placement = table.placement()?;
-        let endpoints = &client.inner.endpoints;
         let token = Placement::token_of(key);
         let permitted = |index: usize| self.permitted(endpoints, &placement.nodes[index]);
         let leader = placement.leader(token, route).and_then(permitted);
@@ -335,7 +334,7 @@ impl Router {
     }
 
     /// Picks among the connected candidates in round-robin order, so that a hot key doesn't load one node.
-    fn member(&self, client: &Client, key: &proto::Key, route: Route) -> Option<Arc<Endpoint>> {
+    fn member(&self, client: &Client, endpoints: &Endpoints, key: &proto::Key, route: Route) -> Option<Arc<Endpoint>> {
         let Some(placement) = self.known(&key.bucket).and_then(|table| table.placement()) else {
             let misses = self.misses.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
             if misses.is_multiple_of(REQUESTS_PER_FETCH) {
@@ -343,7 +342,6 @@ impl Router {
             }
             return None;
         };
-        let endpoints = &client.inner.endpoints;
         let discovers = placement.expires_at.is_some();
         if discovers && route == Route::Pipelined {
             // A pipeline has its own connections, which are not verified.
@@ -450,7 +448,7 @@ impl Table {
         let inner = Arc::clone(&client.inner);
         let bucket = bucket.to_owned();
         tokio::spawn(async move {
-            let endpoints = &inner.endpoints;
+            let endpoints = &inner.endpoints();
             let listed = endpoints
                 .listed()
                 .filter(|_| is_optional)
@@ -468,7 +466,7 @@ impl Table {
                 }
                 let place = table.placement.write();
                 *place.unwrap_or_else(PoisonError::into_inner) = Some(placement);
-                if let Some(router) = &inner.router {
+                if let Some(router) = &endpoints.router {
                     endpoints.retain(&router.addresses());
                 }
             } else if is_optional {

@@ -23,7 +23,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 type Listener = Arc<dyn Fn(&str, &str) + Send + Sync>;
 
 /// A client's options for a cluster with regions.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct RegionOptions {
     pub(crate) region: Option<String>,
     pub(crate) failover: Vec<String>,
@@ -46,6 +46,7 @@ impl ClientBuilder {
     }
 
     /// Sets a function that receives the old and the new region after a failover or a return. It must not block.
+    /// Each runtime that uses the client switches on its own, and calls the function.
     pub fn on_region_change(
         mut self,
         listener: impl Fn(&str, &str) + Send + Sync + 'static,

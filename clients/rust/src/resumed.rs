@@ -191,7 +191,7 @@ async fn follow<R: Resumable>(
     // The endpoints that have failed since the stream last delivered a message.
     let mut failed = HashSet::new();
     loop {
-        let connected = attempts.connection(&inner.endpoints, None).await;
+        let connected = attempts.connection(&inner.endpoints(), None).await;
         if reader.missed(attempts.deadline()) {
             attempts = fresh_attempts();
             if connected.is_err() {
@@ -201,9 +201,9 @@ async fn follow<R: Resumable>(
         let failure = match connected {
             Ok(connection) => {
                 if failed.is_empty() && !R::CONNECT_WAIT.is_zero() {
-                    inner.endpoints.reachable(R::CONNECT_WAIT).await;
+                    inner.endpoints().reachable(R::CONNECT_WAIT).await;
                 }
-                let connection = inner.endpoints.least_busy(&failed).unwrap_or(connection);
+                let connection = inner.endpoints().least_busy(&failed).unwrap_or(connection);
                 let mut has_moved = false;
                 let opened_at = Instant::now();
                 match forward(
@@ -212,7 +212,7 @@ async fn follow<R: Resumable>(
                     &connection,
                     &messages,
                     &mut has_moved,
-                    &inner.endpoints,
+                    &inner.endpoints(),
                     &reader,
                 )
                 .await
@@ -250,7 +250,7 @@ async fn follow<R: Resumable>(
         }
         // The retry delay of a full node doesn't apply to the other nodes.
         if failure.reason() == ErrorReason::NodeOverloaded
-            && inner.endpoints.least_busy(&failed).is_some()
+            && inner.endpoints().least_busy(&failed).is_some()
         {
             continue;
         }

@@ -332,7 +332,7 @@ where
     let trace = client.inner.trace();
     let mut replica = client.replica_for(key, budget, Route::Call(kind)).await;
     let mut may_batch = is_batchable && client.inner.batching;
-    let endpoints = &client.inner.endpoints;
+    let endpoints = &client.inner.endpoints();
     if replica.is_none() && endpoints.are_busy() {
         replica = endpoints.next_listed();
     }

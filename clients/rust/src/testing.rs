@@ -98,7 +98,7 @@ impl TestServer {
         &self.endpoint
     }
 
-    /// Returns a connected client. It works only while the runtime that started the server is running.
+    /// Returns a connected client.
     #[must_use]
     pub fn client(&self) -> &Client {
         &self.client

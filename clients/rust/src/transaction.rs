@@ -100,7 +100,7 @@ impl Client {
                 retry::once(Kind::Read, &connection, budget.deadline, call).await
             }
         };
-        let endpoints = &self.inner.endpoints;
+        let endpoints = &self.inner.endpoints();
         let read = retry::run_attempts(
             Kind::Read,
             budget,

@@ -25,7 +25,7 @@ pub(crate) async fn read(
         options: Some(options.into()),
     };
     let inner = &client.inner;
-    let regions = &inner.endpoints.regions;
+    let regions = &inner.endpoints().regions;
     let is_regional =
         |strength| is_local(strength) || strength == Some(Strength::Level(EachQuorum));
     let has_regions = regions.is_restricted

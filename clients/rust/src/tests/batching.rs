@@ -100,7 +100,7 @@ pub(super) async fn start<F: IntoFuture>(operation: F) -> Pin<Box<F::IntoFuture>
 }
 
 fn set_timing(client: &Client, node: &Node, timing: Timing) {
-    let endpoint = client.inner.endpoints.at(&node.address, None).unwrap();
+    let endpoint = client.inner.endpoints().at(&node.address, None).unwrap();
     endpoint.batcher.set_timing(timing);
     endpoint.batcher.window.set_stuck(LONG);
 }
@@ -366,7 +366,7 @@ async fn streams_are_limited_in_bytes_and_calls() {
 
 /// Takes the free slots of a node's window.
 fn fill_window(client: &Client, node: &Node) -> (CallWindow, Vec<Slot>) {
-    let endpoint = client.inner.endpoints.at(&node.address, None).unwrap();
+    let endpoint = client.inner.endpoints().at(&node.address, None).unwrap();
     let window = endpoint.batcher.window.clone();
     let slots = std::iter::from_fn(|| window.try_enter()).collect();
     (window, slots)
@@ -426,7 +426,7 @@ async fn a_waiting_call_leaves_a_paused_node_only_if_it_has_served_streams() {
         let builder = client_of(&[&paused, &other]).timeout(LONG);
         let client = builder.connect().await.unwrap();
         set_timing(&client, &paused, FROZEN);
-        let endpoint = client.inner.endpoints.at(&paused.address, None).unwrap();
+        let endpoint = client.inner.endpoints().at(&paused.address, None).unwrap();
         until(|| endpoint.is_usable()).await;
         if has_served {
             let _busy: [_; CALLS_MIN] = std::array::from_fn(|_| endpoint.batcher.enter());
@@ -503,35 +503,3 @@ async fn a_call_finishes_after_the_client_is_dropped() {
     assert_eq!(batched_and_unary(&node, "key"), (1, 0));
 }
 
-fn runtime() -> tokio::runtime::Runtime {
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    builder.enable_all().build().unwrap()
-}
-
-#[test]
-fn a_stream_outlives_the_runtime_of_its_first_call() {
-    let own = runtime();
-    let node = own.block_on(node());
-    let (client, _held) = own.block_on(batching(&node, client_of(&[&node])));
-    own.block_on(retire_stream(&client, &node));
-    set_timing(&client, &node, FROZEN);
-    runtime().block_on(async { drop(start(client.get("default", "first")).await) });
-    _ = own
-        .block_on(client.get("default", "key").into_future())
-        .unwrap();
-    assert_eq!(batched_and_unary(&node, "key"), (1, 0));
-}
-
-#[test]
-fn a_sent_write_is_unknown_after_the_clients_runtime_shuts_down() {
-    let (own, other) = (runtime(), runtime());
-    let node = own.block_on(node());
-    let builder = client_of(&[&node]).attempts(1).batching(true);
-    let (client, _held) = own.block_on(batching(&node, builder));
-    let put = other.block_on(start(client.put("default", "odd", "")));
-    own.block_on(until(|| batched_and_unary(&node, "odd").0 == 1));
-    drop(own);
-    let error = other.block_on(put).unwrap_err();
-    assert_eq!(error.code(), Code::Unavailable);
-    assert_eq!(error.outcome(), Some(Outcome::Unknown));
-}

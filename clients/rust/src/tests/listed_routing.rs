@@ -53,7 +53,7 @@ fn advertise(nodes: &[Node], first_address: &str) {
 async fn connect(nodes: &[Node], options: fn(ClientBuilder) -> ClientBuilder) -> Client {
     let builder = client_of(&[&nodes[0], &nodes[1], &nodes[2]]).timeout(LONG);
     let client = options(builder).connect().await.unwrap();
-    assert_eq!(client.inner.endpoints.reachable(LONG).await.len(), 3);
+    assert_eq!(client.inner.endpoints().reachable(LONG).await.len(), 3);
     client
 }
 
@@ -118,7 +118,7 @@ async fn a_busy_client_rotates_endpoints_in_runs() {
         } else {
             connect(&nodes, |builder| builder.direct_routing(false)).await
         };
-        let endpoint = client.inner.endpoints.at(&nodes[0].address, None).unwrap();
+        let endpoint = client.inner.endpoints().at(&nodes[0].address, None).unwrap();
         let held: Vec<_> = (1..CALLS_MIN).map(|_| endpoint.batcher.enter()).collect();
         let runs = expected.iter().sum();
         let mut reached = [0; 4];
@@ -187,7 +187,7 @@ async fn calls_use_only_the_connection_that_was_verified() {
     });
     let nodes = cluster().await;
     let client = connect(&nodes, |builder| builder).await;
-    let endpoints = &client.inner.endpoints;
+    let endpoints = &client.inner.endpoints();
     let discovered = [endpoints.at(&address, Some(7)).unwrap()];
     endpoints.connect_to(&discovered, LONG).await;
     let connection = discovered[0].connection().unwrap();

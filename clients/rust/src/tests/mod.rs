@@ -11,6 +11,7 @@ mod node;
 mod operations;
 mod regions;
 mod retries;
+mod runtimes;
 mod scan_and_watch;
 mod scripted_streams;
 mod streams;

@@ -155,7 +155,7 @@ async fn an_uncertain_update_stays_in_its_region() {
         .connect()
         .await
         .unwrap();
-    client.inner.endpoints.reachable(TIMEOUT).await;
+    client.inner.endpoints().reachable(TIMEOUT).await;
     let error = client.counter("default", "k").add(1).await.unwrap_err();
     assert_eq!(error.outcome(), Some(Outcome::Unknown));
     assert_eq!(us.received().len().abs_diff(eu.received().len()), 4);

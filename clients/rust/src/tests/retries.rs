@@ -57,7 +57,7 @@ async fn a_retry_prefers_a_slow_endpoint_to_the_failed_one() {
     let draining = Node::start(|_| draining()).await;
     let restarted = Node::start(|_| Reply::Success(stored(1))).await;
     let client = client_of(&[&draining, &restarted]).connect().await.unwrap();
-    let endpoints = &client.inner.endpoints;
+    let endpoints = &client.inner.endpoints();
     assert_eq!(endpoints.reachable(Duration::from_secs(60)).await.len(), 2);
     let slow = endpoints.at(&restarted.address, None).unwrap();
     let next = async |avoided| endpoints.next(avoided).await.unwrap().address().to_owned();

@@ -25,12 +25,11 @@ fn draining<M>() -> Result<M, Status> {
 #[allow(clippy::unnecessary_wraps, reason = "scripts mix pages with errors")]
 fn page(keys: &str, token: &'static str, done: bool) -> Result<ScanResponse, Status> {
     let rows = keys.chars().map(|letter| proto::ScanRow {
-        resume_token: None,
         key: Some(proto::Key {
             key: letter.to_string().into(),
             ..proto::Key::default()
         }),
-        result: None,
+        ..proto::ScanRow::default()
     });
     Ok(ScanResponse {
         rows: rows.collect(),
@@ -298,7 +297,7 @@ async fn watches_spread_evenly_and_avoid_a_full_node() {
         .await
         .unwrap();
     let within = Duration::from_secs(60);
-    assert_eq!(client.inner.endpoints.reachable(within).await.len(), 3);
+    assert_eq!(client.inner.endpoints().reachable(within).await.len(), 3);
     let mut watches = Vec::new();
     for _ in 0..10 {
         let mut events = client.watch("default").events();

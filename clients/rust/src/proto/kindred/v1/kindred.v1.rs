@@ -897,6 +897,13 @@ pub struct Bucket {
     /// linearizable or the cluster has no regions.
     #[prost(string, tag="21")]
     pub leader_region: ::prost::alloc::string::String,
+    /// The number of writes that the history of each key keeps. Default: unset, which means that the bucket keeps no
+    /// history.
+    #[prost(uint32, optional, tag="22")]
+    pub history: ::core::option::Option<u32>,
+    /// How long the history keeps a write after it has been replaced. It is set only with `history`. Default: 7 days.
+    #[prost(message, optional, tag="23")]
+    pub history_age: ::core::option::Option<::prost_types::Duration>,
 }
 /// A request for one bucket.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1734,6 +1741,277 @@ pub struct MeasureDivergenceResponse {
     #[prost(string, repeated, tag="5")]
     pub unanswered_by: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+/// A point in the history of a key. If the history doesn't reach the point, the call fails with `INVALID_ARGUMENT`, and
+/// the message says how far it reaches.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HistoryPoint {
+    /// The point. Required.
+    #[prost(oneof="history_point::Point", tags="1, 2")]
+    pub point: ::core::option::Option<history_point::Point>,
+}
+/// Nested message and enum types in `HistoryPoint`.
+pub mod history_point {
+    /// The point. Required.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Point {
+        /// The state at this time, which can't be in the future.
+        #[prost(message, tag="1")]
+        Time(::prost_types::Timestamp),
+        /// The state that the write with this `HistoryEntry.version` stored.
+        #[prost(string, tag="2")]
+        Version(::prost::alloc::string::String),
+    }
+}
+/// One write in the history of a key.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HistoryEntry {
+    /// The name of the write, at most 64 characters. In a linearizable bucket, it is the revision in decimal. In other
+    /// buckets, it is opaque.
+    #[prost(string, tag="1")]
+    pub version: ::prost::alloc::string::String,
+    /// When the write was made, according to the cluster's time.
+    #[prost(message, optional, tag="2")]
+    pub written_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// The authenticated identity of the caller. It is empty if the caller had none. A caller can't choose it.
+    #[prost(string, tag="3")]
+    pub author: ::prost::alloc::string::String,
+    /// When the value expires, at which time the entry disappears too. It is unset if the value never expires.
+    #[prost(message, optional, tag="6")]
+    pub expire_time: ::core::option::Option<::prost_types::Timestamp>,
+    /// Whether no later write has replaced this one. A key with siblings has several current entries.
+    #[prost(bool, tag="7")]
+    pub current: bool,
+    /// What the write did.
+    #[prost(oneof="history_entry::Body", tags="4, 5")]
+    pub body: ::core::option::Option<history_entry::Body>,
+}
+/// Nested message and enum types in `HistoryEntry`.
+pub mod history_entry {
+    /// What the write did.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Body {
+        /// The value that the write stored.
+        #[prost(message, tag="4")]
+        Value(super::Value),
+        /// The write deleted the key.
+        #[prost(message, tag="5")]
+        Deleted(super::Deletion),
+    }
+}
+/// A request for the history of one key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetHistoryRequest {
+    /// The key. Required.
+    #[prost(message, optional, tag="1")]
+    pub key: ::core::option::Option<Key>,
+    /// The read options. `min_context`, `fallback` and `on_conflict` are not allowed. Default: the bucket's settings.
+    #[prost(message, optional, tag="2")]
+    pub options: ::core::option::Option<ReadOptions>,
+    /// Returns only the entries that made up the key's state at this point. There are none if the key didn't exist yet,
+    /// and several if it had siblings. Default: unset, which returns all entries.
+    #[prost(message, optional, tag="3")]
+    pub at: ::core::option::Option<HistoryPoint>,
+    /// The maximum number of entries to return. Default: 0, which means no limit.
+    #[prost(uint32, tag="4")]
+    pub limit: u32,
+    /// Whether to omit `Value.data`. Default: false.
+    #[prost(bool, tag="5")]
+    pub omit_data: bool,
+}
+/// The history of one key.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetHistoryResponse {
+    /// The entries, newest first.
+    #[prost(message, repeated, tag="1")]
+    pub entries: ::prost::alloc::vec::Vec<HistoryEntry>,
+    /// The earliest time for which the history knows the key's state.
+    #[prost(message, optional, tag="2")]
+    pub reaches: ::core::option::Option<::prost_types::Timestamp>,
+    /// Why the history doesn't reach further back.
+    #[prost(enumeration="get_history_response::Cut", tag="3")]
+    pub cut: i32,
+    /// A context that covers the current state of the key, as in `GetResponse.context`.
+    #[prost(bytes="bytes", tag="4")]
+    pub context: ::prost::bytes::Bytes,
+}
+/// Nested message and enum types in `GetHistoryResponse`.
+pub mod get_history_response {
+    /// Why earlier writes may be missing.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+    #[repr(i32)]
+    pub enum Cut {
+        /// No write is missing within the bucket's `history_ms`.
+        Unspecified = 0,
+        /// The key has had more writes than the bucket's `history`.
+        Count = 1,
+        /// Earlier writes are older than the bucket's `history_ms`, or were made while the bucket kept no history.
+        Age = 2,
+        /// The entries have reached the limit of about 1 MiB for each key.
+        Bytes = 3,
+        /// A deletion with `DeleteRequest.purge` has erased the earlier writes.
+        Purge = 4,
+    }
+    impl Cut {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "CUT_UNSPECIFIED",
+                Self::Count => "CUT_COUNT",
+                Self::Age => "CUT_AGE",
+                Self::Bytes => "CUT_BYTES",
+                Self::Purge => "CUT_PURGE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "CUT_UNSPECIFIED" => Some(Self::Unspecified),
+                "CUT_COUNT" => Some(Self::Count),
+                "CUT_AGE" => Some(Self::Age),
+                "CUT_BYTES" => Some(Self::Bytes),
+                "CUT_PURGE" => Some(Self::Purge),
+                _ => None,
+            }
+        }
+    }
+}
+/// A request to restore an earlier state of one key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevertRequest {
+    /// The key. Required.
+    #[prost(message, optional, tag="1")]
+    pub key: ::core::option::Option<Key>,
+    /// The state to restore. Default: the state before the latest write.
+    #[prost(message, optional, tag="2")]
+    pub to: ::core::option::Option<HistoryPoint>,
+    /// A context from an earlier response for this key. If the key has changed since then, the call fails with
+    /// `FAILED_PRECONDITION` (`CONFLICT`). Default: empty, in which case the revert reads the key itself.
+    #[prost(bytes="bytes", tag="3")]
+    pub context: ::prost::bytes::Bytes,
+    /// The write options. A retry with the same `request_id` doesn't revert the key again. Default: the bucket's settings.
+    #[prost(message, optional, tag="4")]
+    pub options: ::core::option::Option<WriteOptions>,
+    /// Whether to report the result without writing anything. Default: false.
+    #[prost(bool, tag="5")]
+    pub dry_run: bool,
+}
+/// The result of reverting one key.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RevertResponse {
+    /// What the revert did. It is one of the first three outcomes, because a single key is never skipped.
+    #[prost(enumeration="RevertOutcome", tag="1")]
+    pub outcome: i32,
+    /// The entries that the revert restored. There are none if the key didn't exist at that point, and several if it had
+    /// siblings.
+    #[prost(message, repeated, tag="2")]
+    pub restored: ::prost::alloc::vec::Vec<HistoryEntry>,
+    /// A context that covers the state of the key after the revert.
+    #[prost(bytes="bytes", tag="3")]
+    pub context: ::prost::bytes::Bytes,
+    /// The revision of the key after the revert. It is set only in linearizable buckets.
+    #[prost(uint64, optional, tag="4")]
+    pub revision: ::core::option::Option<u64>,
+}
+/// A request to revert a range of keys.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevertRangeRequest {
+    /// The keys to revert. Required.
+    #[prost(message, optional, tag="1")]
+    pub range: ::core::option::Option<KeyRange>,
+    /// Confirms that you want to revert all keys in the bucket. See `StartDeleteRequest.whole_bucket`. Default: false.
+    #[prost(bool, tag="2")]
+    pub whole_bucket: bool,
+    /// The time whose state to restore. It can't be in the future. Required.
+    #[prost(message, optional, tag="3")]
+    pub to: ::core::option::Option<::prost_types::Timestamp>,
+    /// Skips the keys that were written at or after this time. Default: the time at which the first call started.
+    #[prost(message, optional, tag="4")]
+    pub written_before: ::core::option::Option<::prost_types::Timestamp>,
+    /// Whether to report the outcomes without writing anything. Default: false.
+    #[prost(bool, tag="5")]
+    pub dry_run: bool,
+    /// The `RevertRangeResponse.resume_token` to resume from, at most 2 KiB. The other fields must be the same as in the
+    /// first call. Default: empty, which starts from the beginning.
+    #[prost(bytes="bytes", tag="6")]
+    pub resume_token: ::prost::bytes::Bytes,
+}
+/// The progress of reverting a range. The first message has no keys, and is sent before anything is written.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RevertRangeResponse {
+    /// The keys that this message covers, except for those that are unchanged.
+    #[prost(message, repeated, tag="1")]
+    pub keys: ::prost::alloc::vec::Vec<RevertedKey>,
+    /// The number of keys that this message covers and that already had the earlier state.
+    #[prost(uint64, tag="2")]
+    pub unchanged: u64,
+    /// The `RevertRangeRequest.written_before` that is in effect.
+    #[prost(message, optional, tag="3")]
+    pub written_before: ::core::option::Option<::prost_types::Timestamp>,
+    /// A token for resuming after this message. It is always set.
+    #[prost(bytes="bytes", tag="4")]
+    pub resume_token: ::prost::bytes::Bytes,
+    /// Whether the revert has reached the end of the range.
+    #[prost(bool, tag="5")]
+    pub done: bool,
+}
+/// The outcome for one key of a range.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevertedKey {
+    /// The key.
+    #[prost(message, optional, tag="1")]
+    pub key: ::core::option::Option<Key>,
+    /// What the revert did.
+    #[prost(enumeration="RevertOutcome", tag="2")]
+    pub outcome: i32,
+}
+/// What a revert did to a key, or what it would do in a dry run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RevertOutcome {
+    /// Never sent.
+    Unspecified = 0,
+    /// The revert stored the earlier value.
+    Restored = 1,
+    /// The revert deleted the key, because it had no value at that point.
+    Deleted = 2,
+    /// The key already has the earlier state.
+    Unchanged = 3,
+    /// The revert skipped the key, because it was written at or after `RevertRangeRequest.written_before`.
+    ChangedSince = 4,
+    /// The revert skipped the key, because its history doesn't have its state at that time.
+    OutOfReach = 5,
+}
+impl RevertOutcome {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "REVERT_OUTCOME_UNSPECIFIED",
+            Self::Restored => "REVERT_OUTCOME_RESTORED",
+            Self::Deleted => "REVERT_OUTCOME_DELETED",
+            Self::Unchanged => "REVERT_OUTCOME_UNCHANGED",
+            Self::ChangedSince => "REVERT_OUTCOME_CHANGED_SINCE",
+            Self::OutOfReach => "REVERT_OUTCOME_OUT_OF_REACH",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REVERT_OUTCOME_UNSPECIFIED" => Some(Self::Unspecified),
+            "REVERT_OUTCOME_RESTORED" => Some(Self::Restored),
+            "REVERT_OUTCOME_DELETED" => Some(Self::Deleted),
+            "REVERT_OUTCOME_UNCHANGED" => Some(Self::Unchanged),
+            "REVERT_OUTCOME_CHANGED_SINCE" => Some(Self::ChangedSince),
+            "REVERT_OUTCOME_OUT_OF_REACH" => Some(Self::OutOfReach),
+            _ => None,
+        }
+    }
+}
 // ---- Get ----------------------------------------------------------------------------------
 
 /// A request to read one key.
@@ -1861,6 +2139,10 @@ pub struct PutRequest {
     /// Default: false.
     #[prost(bool, optional, tag="15")]
     pub prefers_default_ttl: ::core::option::Option<bool>,
+    /// Whether to return the state that the write replaces, in `PutResponse.previous`. This option requires permission to
+    /// read the key. Default: false.
+    #[prost(bool, optional, tag="16")]
+    pub return_previous: ::core::option::Option<bool>,
     /// Which versions the write replaces. Default: a blind write in the bucket's default mode.
     #[prost(oneof="put_request::Causality", tags="3, 4")]
     pub causality: ::core::option::Option<put_request::Causality>,
@@ -1992,6 +2274,11 @@ pub struct PutResponse {
     /// buckets. Locks use the revision as their fencing token.
     #[prost(uint64, optional, tag="7")]
     pub revision: ::core::option::Option<u64>,
+    /// The state of the key just before this write, as `Get` returns it, but without a report. It is set if the write was
+    /// applied and `PutRequest.return_previous` is true. Outside of linearizable buckets, concurrent writes can return the
+    /// same state.
+    #[prost(message, optional, tag="8")]
+    pub previous: ::core::option::Option<GetResponse>,
 }
 // ---- Delete -------------------------------------------------------------------------------
 
@@ -2016,6 +2303,13 @@ pub struct DeleteRequest {
     /// that has changed is kept without a `CONFLICT`. Default: false.
     #[prost(bool, optional, tag="7")]
     pub keeps_later: ::core::option::Option<bool>,
+    /// Whether to return the state that the deletion replaces. See `PutRequest.return_previous`. In a linearizable bucket,
+    /// exactly one of several concurrent deletions gets the value.
+    #[prost(bool, optional, tag="8")]
+    pub return_previous: ::core::option::Option<bool>,
+    /// Whether to also erase the key's history, for example because a secret was stored by mistake. Default: false.
+    #[prost(bool, optional, tag="9")]
+    pub purge: ::core::option::Option<bool>,
     /// Which versions to delete. Default: a blind write in the bucket's default mode.
     #[prost(oneof="delete_request::Causality", tags="2, 3")]
     pub causality: ::core::option::Option<delete_request::Causality>,
@@ -2065,6 +2359,13 @@ pub struct DeleteResponse {
     /// The revision of the key. See `PutResponse.revision`.
     #[prost(uint64, optional, tag="7")]
     pub revision: ::core::option::Option<u64>,
+    /// The state of the key just before this deletion. See `PutResponse.previous`.
+    #[prost(message, optional, tag="8")]
+    pub previous: ::core::option::Option<GetResponse>,
+    /// Whether the key had a value just before this deletion. It is always set if `DeleteRequest.return_previous` is true.
+    /// Otherwise, it is unset if the deletion didn't read the key at its consistency level.
+    #[prost(bool, optional, tag="9")]
+    pub existed: ::core::option::Option<bool>,
 }
 // ---- Touch --------------------------------------------------------------------------------
 
@@ -2082,6 +2383,10 @@ pub struct TouchRequest {
     /// The write options. Default: the bucket's settings.
     #[prost(message, optional, tag="6")]
     pub options: ::core::option::Option<WriteOptions>,
+    /// Whether to return the value, in `TouchResponse.current`. This option requires permission to read the key.
+    /// Default: false.
+    #[prost(bool, optional, tag="7")]
+    pub return_value: ::core::option::Option<bool>,
     /// When the key expires. Required. The touch replaces the current expiration time, even with an earlier one.
     #[prost(oneof="touch_request::Expiry", tags="2, 3, 4")]
     pub expiry: ::core::option::Option<touch_request::Expiry>,
@@ -2105,7 +2410,7 @@ pub mod touch_request {
     }
 }
 /// The result of a touch.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TouchResponse {
     /// Whether the expiration time was changed. False means that the key was absent or deleted, or that its value expired
     /// before the touch took effect.
@@ -2117,6 +2422,10 @@ pub struct TouchResponse {
     /// The replication status of the write at the time of the response. It is unset if the touch was not applied.
     #[prost(message, optional, tag="3")]
     pub report: ::core::option::Option<WriteReport>,
+    /// The state of the key after the touch, as `Get` returns it, but without a report. It is set if
+    /// `TouchRequest.return_value` is true.
+    #[prost(message, optional, tag="4")]
+    pub current: ::core::option::Option<GetResponse>,
 }
 // ---- Update -------------------------------------------------------------------------------
 
@@ -2427,7 +2736,7 @@ pub struct Lease {
     pub revision: u64,
 }
 /// The outcome of a transaction. It is final, whether or not the transaction was applied.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactResponse {
     /// Whether the mutations were applied. False means that a check failed or the lease has ended.
     #[prost(bool, tag="1")]
@@ -2443,6 +2752,23 @@ pub struct TransactResponse {
     /// Whether this is the outcome of an earlier call with the same request ID.
     #[prost(bool, tag="4")]
     pub replayed: bool,
+    /// The new counts of the `count` counters that the mutations changed, in the order of the mutations. The list is empty
+    /// if the transaction was not applied. It leaves out the keys that the caller may not read.
+    #[prost(message, repeated, tag="5")]
+    pub counts: ::prost::alloc::vec::Vec<NewCount>,
+}
+/// The count of one counter after a transaction.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NewCount {
+    /// The zero-based position of the update in `TransactRequest.mutations`.
+    #[prost(uint32, tag="1")]
+    pub mutation: u32,
+    /// The path of the counter, as in `Change.path`.
+    #[prost(string, repeated, tag="2")]
+    pub path: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The count.
+    #[prost(sint64, tag="3")]
+    pub value: i64,
 }
 /// A request to read several keys at a single instant.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2649,11 +2975,10 @@ pub struct ScanRequest {
     /// starts the scan from the beginning.
     #[prost(bytes="bytes", tag="4")]
     pub resume_token: ::prost::bytes::Bytes,
-    /// The maximum number of rows to return. Default: 0, which means no limit.
+    /// The maximum number of rows to return, which are the first ones in the scan's order. Default: 0, which means no limit.
     #[prost(uint64, tag="5")]
     pub limit: u64,
-    /// Whether to scan in descending order. This requires a key group in `range.group`, because other keys are not
-    /// ordered. Default: false.
+    /// Whether to scan in descending order. Default: false.
     #[prost(bool, tag="7")]
     pub reverse: bool,
     /// Whether to return only the keys that have siblings. The scan still reads every key in the range, so it can send
@@ -2664,6 +2989,12 @@ pub struct ScanRequest {
     /// Whether to set `ScanRow.resume_token`, so that you can stop after any row. Default: false.
     #[prost(bool, optional, tag="9")]
     pub row_tokens: ::core::option::Option<bool>,
+    /// Lists one level of a tree. All keys that are the same up to the first delimiter after `range.prefix` form one
+    /// folder, which is returned as a single row. A folder is listed only if it has a key with a value that the caller may
+    /// read. In a scan of a whole bucket, each key group is a folder too. The delimiter is at most 16 bytes long, and can't
+    /// be combined with `CONTENT_GROUPS` or `conflicts_only`. Default: empty, which lists every key.
+    #[prost(bytes="bytes", optional, tag="10")]
+    pub delimiter: ::core::option::Option<::prost::bytes::Bytes>,
 }
 /// Nested message and enum types in `ScanRequest`.
 pub mod scan_request {
@@ -2731,7 +3062,7 @@ pub struct ScanResponse {
     #[prost(bool, tag="4")]
     pub done: bool,
 }
-/// One key that has a value. Scans skip deleted and expired keys.
+/// One key that has a value, or one folder. Scans skip deleted and expired keys.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ScanRow {
     /// The key.
@@ -2743,6 +3074,10 @@ pub struct ScanRow {
     /// A token for resuming the scan after this row. It is set only with `ScanRequest.row_tokens`.
     #[prost(bytes="bytes", optional, tag="3")]
     pub resume_token: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Whether the row is a folder, which has no `result`. The key is then the folder's prefix, and ends with
+    /// `ScanRequest.delimiter`. If the folder is a whole key group, `Key.group_key` is empty.
+    #[prost(bool, optional, tag="4")]
+    pub folder: ::core::option::Option<bool>,
 }
 /// The progress of a scan.
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]
