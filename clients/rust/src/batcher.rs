@@ -27,7 +27,7 @@ pub(crate) const CALLS_MIN: usize = 8;
 pub(crate) const CALLS_MAX: usize = 512;
 
 /// Larger requests and responses would delay the calls behind them, and gain little from batching.
-const REQUEST_BYTES_MAX: usize = 4 * 1024;
+pub(crate) const REQUEST_BYTES_MAX: usize = 4 * 1024;
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
 #[derive(Clone, Copy)]
@@ -90,7 +90,7 @@ impl Batcher {
     pub(crate) fn new(authorization: Authorization) -> Self {
         let now = Instant::now();
         Self {
-            window: CallWindow::new(),
+            window: CallWindow::for_small_calls(),
             authorization,
             in_flight: AtomicUsize::new(0),
             permits: Arc::new(Semaphore::new(CALLS_MAX)),
@@ -286,8 +286,8 @@ impl Drop for Driver {
 fn returns_value(operation: &Op) -> bool {
     match operation {
         Op::Get(_) | Op::Update(_) => true,
-        Op::Put(put) => put.condition.is_some(),
-        Op::Delete(delete) => delete.condition.is_some(),
+        Op::Put(put) => put.condition.is_some() || put.return_previous(),
+        Op::Delete(delete) => delete.condition.is_some() || delete.return_previous(),
         Op::Touch(_) | Op::Transact(_) => false,
     }
 }

@@ -13,11 +13,12 @@ use tokio::task::JoinSet;
 
 use crate::bucket_writes::BATCH_KEYS_MAX;
 use crate::error::Kind;
+use crate::results::Returned;
 use crate::updater::{Merge, UpdateOptions, Updater};
 use crate::{
     BlindWrite, Change, Client, Code, Codec, Error, ErrorReason, Expiry, GetResult, JsonCodec,
-    OperationFuture, Outcome, Put, Resolver, UnresolvedConflict, Value, Version, delete_range,
-    request, unknown_fields,
+    OperationFuture, Outcome, Put, Resolver, Touch, TouchResult, UnresolvedConflict, Value,
+    Version, proto, request, unknown_fields,
 };
 
 const BATCHES_IN_FLIGHT_MAX: usize = 4;
@@ -40,6 +41,7 @@ pub struct Bucket<T> {
     pub(crate) name: String,
     codec: Arc<dyn Codec<T>>,
     is_json: bool,
+    pub(crate) is_ungrouped: bool,
     resolver: Option<Resolve<T>>,
 }
 
@@ -64,6 +66,7 @@ impl Client {
             client: self.clone(),
             name,
             is_json: (&codec as &dyn Any).is::<JsonCodec>(),
+            is_ungrouped: false,
             codec: Arc::new(codec),
             resolver: self.inner.resolver_of(&bucket).map(Resolve::Untyped),
         }
@@ -78,6 +81,20 @@ impl<T: 'static> Bucket<T> {
     pub fn resolver(mut self, resolver: impl Fn(Vec<T>) -> T + Send + Sync + 'static) -> Self {
         self.resolver = Some(Resolve::Typed(Arc::new(resolver)));
         self
+    }
+
+    /// Leaves the keys in the bucket's groups out of listings, watches, mirrors, deletions and reverts of all keys.
+    pub fn ungrouped(mut self) -> Self {
+        self.is_ungrouped = true;
+        self
+    }
+
+    pub(crate) fn range(&self) -> proto::KeyRange {
+        let mut range = request::key_range(self.name.clone());
+        if self.is_ungrouped {
+            range.group.get_or_insert_default();
+        }
+        range
     }
 
     /// Returns the key's value, or `None` if the key is absent. Siblings are merged, but the result isn't written back.
@@ -143,7 +160,7 @@ impl<T: 'static> Bucket<T> {
     /// The closure receives the current value, or `None` if the key is absent. It runs again only if its write was
     /// definitely not applied. In a linearizable bucket, the update is a compare-and-set loop. In other buckets,
     /// concurrent updates create siblings, which the [resolver](Self::resolver) merges. With the JSON codec, the value
-    /// keeps the fields that `T` doesn't know, except in the array items that the closure changes.
+    /// keeps the fields that `T` doesn't know, or the update fails with [`Code::FailedPrecondition`].
     pub fn update<F>(&self, key: impl AsRef<[u8]>, change: F) -> BucketUpdate<'_, T, F>
     where
         F: FnMut(Option<T>) -> T + Send,
@@ -158,26 +175,48 @@ impl<T: 'static> Bucket<T> {
 
     /// Sets a key's expiration, and returns false if the key is absent. Siblings are first merged and written back.
     pub async fn touch(&self, key: impl AsRef<[u8]>, expiry: Expiry) -> Result<bool, Error> {
+        let touch = self.client.touch(&self.name, key.as_ref(), expiry);
+        Ok(self.touch_merged(key.as_ref(), touch).await?.is_some())
+    }
+
+    /// Works like [`touch`](Self::touch), but returns the value.
+    pub async fn get_and_touch(
+        &self,
+        key: impl AsRef<[u8]>,
+        expiry: Expiry,
+    ) -> Result<Option<T>, Error> {
         let key = key.as_ref();
+        let touch = self.client.touch(&self.name, key, expiry).return_value();
+        let touched = self.touch_merged(key, touch).await?;
+        touched.map_or(Ok(None), |touched| self.returned(key, &touched.state))
+    }
+
+    fn returned(&self, key: &[u8], state: &Returned) -> Result<Option<T>, Error> {
+        let found = state.require()?.clone();
+        self.value_of(key, found).map_err(Error::after_write)
+    }
+
+    /// Returns `None` if the key is absent.
+    async fn touch_merged(
+        &self,
+        key: &[u8],
+        touch: Touch<Client>,
+    ) -> Result<Option<TouchResult>, Error> {
         for _ in 1..TOUCHES_MAX {
-            match self.client.touch(&self.name, key, expiry).await {
+            match touch.clone().await {
                 Err(error)
                     if error.reason() == ErrorReason::Conflict
                         && error.outcome() == Some(Outcome::NotApplied) => {}
-                touched => return Ok(touched?.is_applied()),
+                touched => return Ok(Some(touched?).filter(TouchResult::is_applied)),
             }
             match Box::pin(self.merge_siblings(key)).await {
                 Ok(true) => {}
                 // Only the merge was applied, so its error must not be reported as that of the touch.
                 Err(error) if error.conflict().is_some_and(|conflict| conflict.applied) => {}
-                absent_or_failed => return absent_or_failed,
+                absent_or_failed => return absent_or_failed.map(|_| None),
             }
         }
-        Ok(self
-            .client
-            .touch(&self.name, key, expiry)
-            .await?
-            .is_applied())
+        Ok(Some(touch.await?).filter(TouchResult::is_applied))
     }
 
     /// Returns false if the key is absent. A single version isn't written back, because that could overwrite a newer
@@ -208,38 +247,38 @@ impl<T: 'static> Bucket<T> {
         delete.blind(BlindWrite::Overwrite).await.map(drop)
     }
 
-    /// Deletes every key with this prefix, waits until the deletion has finished, and returns the number of keys that
-    /// were deleted. The prefix must not be empty.
-    ///
-    /// The deletion isn't atomic, and a key that is written during the call may survive. If it fails with
-    /// [`Outcome::Unknown`](crate::Outcome::Unknown), some keys may remain, and you can call this method again. A node
-    /// limits its range deletions, so this method may wait for an earlier one to end. Dropping the future doesn't
-    /// stop a deletion that has started.
-    pub async fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<u64, Error> {
-        self.delete_range(delete_range::nonempty(prefix.as_ref())?, false)
-            .await
+    /// Deletes a key and returns its value, if any. In a linearizable bucket, exactly one of several concurrent callers
+    /// gets the value. If the value can't be decoded or resolved, the delete [is still applied](Error::is_applied).
+    pub async fn take(&self, key: impl AsRef<[u8]>) -> Result<Option<T>, Error> {
+        let delete = self.client.delete(&self.name, key.as_ref());
+        let deleted = delete
+            .blind(BlindWrite::Overwrite)
+            .return_previous()
+            .await?;
+        self.returned(key.as_ref(), &deleted.state)
     }
 
-    /// Works like [`delete_prefix`](Self::delete_prefix), but at `LOCAL_QUORUM` instead of `EACH_QUORUM`. Writes that
-    /// haven't arrived from other regions survive the deletion.
-    pub async fn delete_prefix_locally(&self, prefix: impl AsRef<[u8]>) -> Result<u64, Error> {
-        self.delete_range(delete_range::nonempty(prefix.as_ref())?, true)
-            .await
+    /// Deletes a key and erases its history.
+    pub async fn purge(&self, key: impl AsRef<[u8]>) -> Result<(), Error> {
+        let delete = self.client.delete(&self.name, key);
+        delete.blind(BlindWrite::Overwrite).purge().await.map(drop)
     }
 
-    async fn delete_range(&self, prefix: &[u8], local: bool) -> Result<u64, Error> {
-        let result = delete_range::run(&self.client, &self.name, prefix, local).await?;
-        Ok(result.deleted)
-    }
-
-    /// Works like [`delete_prefix`](Self::delete_prefix), but deletes every key that [`list`](Self::list) can return.
-    pub async fn delete_all(&self) -> Result<u64, Error> {
-        self.delete_range(b"", false).await
-    }
-
-    /// Deletes every key in the same way as [`delete_prefix_locally`](Self::delete_prefix_locally).
-    pub async fn delete_all_locally(&self) -> Result<u64, Error> {
-        self.delete_range(b"", true).await
+    /// Merges the values of earlier siblings, which are sorted oldest first.
+    pub(crate) fn merge_values(&self, key: &[u8], values: Vec<&Value>) -> Result<Option<T>, Error> {
+        let values = values.into_iter().map(|value| self.decode(key, value));
+        let mut values: Vec<T> = values.collect::<Result<_, _>>()?;
+        match &self.resolver {
+            _ if values.len() <= 1 => Ok(values.pop()),
+            Some(Resolve::Typed(resolver)) => Ok(Some(resolver(values))),
+            _ => {
+                let message = format!(
+                    "{} had siblings, but the typed bucket has no resolver",
+                    self.describe(key)
+                );
+                Err(Error::local(Kind::Read, Code::FailedPrecondition, message))
+            }
+        }
     }
 
     pub(crate) fn value_of(&self, key: &[u8], found: GetResult) -> Result<Option<T>, Error> {
@@ -303,17 +342,17 @@ impl<T: 'static> Bucket<T> {
     /// Encodes a value that was computed from the `stored` values, and keeps their unknown fields.
     pub(crate) fn encode(&self, key: &[u8], value: &T, stored: &[&Value]) -> Result<Value, Error> {
         let stored = if self.is_json { stored } else { &[] };
-        let encoded = self
-            .codec
-            .encode(value)
-            .and_then(|value| unknown_fields::keep(&*self.codec, value, stored));
-        encoded.map_err(|cause| {
+        let failed = |code, cause| {
             let message = format!("can't encode the value of {}: {cause}", self.describe(key));
-            Error::local(Kind::Write, Code::InvalidArgument, message)
-        })
+            Error::local(Kind::Write, code, message)
+        };
+        let encoded = self.codec.encode(value);
+        let encoded = encoded.map_err(|cause| failed(Code::InvalidArgument, cause))?;
+        unknown_fields::keep(&*self.codec, encoded, stored)
+            .map_err(|cause| failed(Code::FailedPrecondition, cause))
     }
 
-    fn decode(&self, key: &[u8], value: &Value) -> Result<T, Error> {
+    pub(crate) fn decode(&self, key: &[u8], value: &Value) -> Result<T, Error> {
         self.codec
             .decode(value)
             .map_err(|cause| self.undecodable(key, &cause))
@@ -349,6 +388,7 @@ impl<T> Clone for Bucket<T> {
             name: self.name.clone(),
             codec: Arc::clone(&self.codec),
             is_json: self.is_json,
+            is_ungrouped: self.is_ungrouped,
             resolver: self.resolver.as_ref().map(|resolver| match resolver {
                 Resolve::Typed(resolver) => Resolve::Typed(Arc::clone(resolver)),
                 Resolve::Untyped(resolver) => Resolve::Untyped(Arc::clone(resolver)),

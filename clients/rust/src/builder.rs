@@ -9,10 +9,10 @@ use tonic::Code;
 use crate::client::Inner;
 use crate::connection::{Authorization, STREAM_WINDOW_BYTES, TokenSource};
 use crate::endpoints::{Endpoints, Settings};
-use crate::runtimes::Runtimes;
 use crate::error::{Error, Kind};
 use crate::regions::RegionOptions;
 use crate::resolver::Resolver;
+use crate::runtimes::Runtimes;
 use crate::trace::TraceSource;
 use crate::update_queue::UpdateQueue;
 use crate::url::{self, Url};
@@ -311,13 +311,12 @@ impl ClientBuilder {
             timeout: self.timeout,
             direct_routing: self.direct_routing,
         };
-        let endpoints = Endpoints::new(addresses, settings)
-            .map_err(|error| {
-                let cause = crate::connection::innermost(&error);
-                invalid(format!(
-                    "invalid endpoint or TLS settings (an endpoint must be host:port): {cause}"
-                ))
-            })?;
+        let endpoints = Endpoints::new(addresses, settings).map_err(|error| {
+            let cause = crate::connection::innermost(&error);
+            invalid(format!(
+                "invalid endpoint or TLS settings (an endpoint must be host:port): {cause}"
+            ))
+        })?;
         Ok(Client {
             inner: Arc::new(Inner {
                 runtimes: Runtimes::new(endpoints),

@@ -1,5 +1,5 @@
-//! Limits the first attempts in flight to one endpoint. The other calls wait here, oldest first, before they are copied
-//! or get a start deadline. `docs/adr/0029-automatic-batching.md` in the Kindred repository explains the limits.
+//! Limits the small or the large calls in flight to one endpoint. The other calls wait here, oldest first, before they
+//! are copied or get a start deadline. `docs/adr/0029-automatic-batching.md` in the Kindred repository explains the limits.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -18,57 +18,97 @@ const PROBING_CALLS_MAX: usize = 64;
 /// endpoint.
 const STUCK: Duration = Duration::from_secs(1);
 
+/// The bytes of large calls that can be in flight, and the least that one of them counts as.
+const LARGE_BYTES_MAX: usize = 4 * 1024 * 1024;
+const LARGE_BYTES_MIN: usize = 64 * 1024;
+
 #[derive(Clone)]
 pub(crate) struct CallWindow(Arc<Mutex<State>>);
 
 struct State {
-    /// The calls that entered in the current generation, which ends when the window gives up on stuck calls.
-    calls: usize,
+    /// The weight of the calls that entered in the current generation, which ends when the window gives up on stuck calls.
+    weight: usize,
     generation: u64,
     limit: usize,
-    /// The waiting calls by their number, each with the time after which it is no longer sent.
-    waiting: BTreeMap<u64, (Instant, oneshot::Sender<u64>)>,
+    weight_min: usize,
+    /// The waiting calls by their number.
+    waiting: BTreeMap<u64, Waiting>,
     last_number: u64,
     progress_at: Instant,
-    stuck: Duration,
+    /// The duration of the last successful call.
+    last_duration: Duration,
+    /// `None` for large calls, which can take long on a narrow link.
+    stuck: Option<Duration>,
     is_watched: bool,
 }
 
+struct Waiting {
+    weight: usize,
+    deadline: Instant,
+    timeout: Duration,
+    admitted: oneshot::Sender<u64>,
+}
+
 impl State {
+    fn has_room(&self, weight: usize) -> bool {
+        self.weight == 0 || self.weight + weight <= self.limit
+    }
+
     /// Gives the free slots to the oldest calls.
     fn admit(&mut self) {
         if !self.waiting.is_empty() {
             self.progress_at = Instant::now();
         }
-        while self.calls < self.limit
-            && let Some((_, (send_by, admitted))) = self.waiting.pop_first()
+        while (self.waiting.first_key_value()).is_some_and(|(_, call)| self.has_room(call.weight))
+            && let Some((_, call)) = self.waiting.pop_first()
         {
-            if self.progress_at < send_by && admitted.send(self.generation).is_ok() {
-                self.calls += 1;
+            // A call that has less time left would probably end with an unknown outcome.
+            let needed = (2 * self.last_duration).clamp(call.timeout / 10, call.timeout / 2);
+            if self.progress_at + needed < call.deadline
+                && call.admitted.send(self.generation).is_ok()
+            {
+                self.weight += call.weight;
             }
         }
     }
 
-    fn release(&mut self, generation: u64) {
+    fn release(&mut self, generation: u64, weight: usize) {
         if generation == self.generation {
-            self.calls -= 1;
+            self.weight -= weight;
             self.admit();
         }
     }
 }
 
 /// A call's place among those in flight. Dropping it admits the next call.
-pub(crate) struct Slot(CallWindow, u64);
+pub(crate) struct Slot {
+    window: CallWindow,
+    generation: u64,
+    weight: usize,
+    entered_at: Instant,
+    has_succeeded: bool,
+}
+
+impl Slot {
+    pub(crate) fn succeeded(mut self) {
+        self.has_succeeded = true;
+    }
+}
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        lock(&self.0.0).release(self.1);
+        let mut state = lock(&self.window.0);
+        if self.has_succeeded {
+            state.last_duration = self.entered_at.elapsed();
+        }
+        state.release(self.generation, self.weight);
     }
 }
 
 struct Waiter<'a> {
     window: &'a CallWindow,
     number: u64,
+    weight: usize,
     admitted: oneshot::Receiver<u64>,
 }
 
@@ -77,43 +117,66 @@ impl Drop for Waiter<'_> {
         let mut state = lock(&self.window.0);
         state.waiting.remove(&self.number);
         if let Ok(generation) = self.admitted.try_recv() {
-            state.release(generation);
+            state.release(generation, self.weight);
         }
     }
 }
 
 impl CallWindow {
-    pub(crate) fn new() -> Self {
+    /// Returns a window that counts calls.
+    pub(crate) fn for_small_calls() -> Self {
+        Self::new(CALLS_MAX, 1, Some(STUCK))
+    }
+
+    /// Returns a window that counts bytes.
+    pub(crate) fn for_large_calls() -> Self {
+        Self::new(LARGE_BYTES_MAX, LARGE_BYTES_MIN, None)
+    }
+
+    fn new(limit: usize, weight_min: usize, stuck: Option<Duration>) -> Self {
         Self(Arc::new(Mutex::new(State {
-            calls: 0,
+            weight: 0,
             generation: 0,
-            limit: CALLS_MAX,
+            limit,
+            weight_min,
             waiting: BTreeMap::new(),
             last_number: 0,
             progress_at: Instant::now(),
-            stuck: STUCK,
+            last_duration: Duration::ZERO,
+            stuck,
             is_watched: false,
         })))
     }
 
     /// Returns `None` if the call must wait.
-    pub(crate) fn try_enter(&self) -> Option<Slot> {
+    pub(crate) fn try_enter(&self, weight: usize) -> Option<Slot> {
         let mut state = lock(&self.0);
-        (state.calls < state.limit).then(|| {
-            state.calls += 1;
-            Slot(self.clone(), state.generation)
+        let weight = weight.max(state.weight_min);
+        (state.waiting.is_empty() && state.has_room(weight)).then(|| {
+            state.weight += weight;
+            self.slot(state.generation, weight)
         })
     }
 
     /// Waits for a slot. Returns `None` at the deadline.
-    pub(crate) async fn wait(&self, deadline: Instant) -> Option<Slot> {
-        let mut waiter = self.queue(deadline);
+    pub(crate) async fn wait(&self, weight: usize, deadline: Instant) -> Option<Slot> {
+        let mut waiter = self.queue(weight, deadline);
         if let Ok(Ok(generation)) = timeout_at(deadline, &mut waiter.admitted).await {
-            let slot = Slot(self.clone(), generation);
+            let slot = self.slot(generation, waiter.weight);
             return (Instant::now() < deadline).then_some(slot);
         }
         sleep_until(deadline).await;
         None
+    }
+
+    fn slot(&self, generation: u64, weight: usize) -> Slot {
+        Slot {
+            window: self.clone(),
+            generation,
+            weight,
+            entered_at: Instant::now(),
+            has_succeeded: false,
+        }
     }
 
     pub(crate) fn has_waiting(&self) -> bool {
@@ -133,30 +196,35 @@ impl CallWindow {
 
     #[cfg(test)]
     pub(crate) fn set_stuck(&self, stuck: Duration) {
-        lock(&self.0).stuck = stuck;
+        lock(&self.0).stuck = Some(stuck);
     }
 
-    fn queue(&self, deadline: Instant) -> Waiter<'_> {
+    fn queue(&self, weight: usize, deadline: Instant) -> Waiter<'_> {
         let (sender, admitted) = oneshot::channel();
         let now = Instant::now();
-        // A call isn't sent in the last tenth of its time, because it would probably end with an unknown outcome.
-        let send_by = deadline - deadline.saturating_duration_since(now) / 10;
         let mut state = lock(&self.0);
         if state.waiting.is_empty() {
             state.progress_at = now;
         }
         state.last_number += 1;
-        let number = state.last_number;
-        state.waiting.insert(number, (send_by, sender));
-        if state.calls < state.limit {
+        let (number, weight) = (state.last_number, weight.max(state.weight_min));
+        let call = Waiting {
+            weight,
+            deadline,
+            timeout: deadline.saturating_duration_since(now),
+            admitted: sender,
+        };
+        state.waiting.insert(number, call);
+        if state.has_room(weight) {
             state.admit();
         }
-        if !std::mem::replace(&mut state.is_watched, true) {
+        if state.stuck.is_some() && !std::mem::replace(&mut state.is_watched, true) {
             tokio::spawn(self.clone().watch());
         }
         Waiter {
             window: self,
             number,
+            weight,
             admitted,
         }
     }
@@ -170,12 +238,31 @@ impl CallWindow {
     /// Returns when to check again, or `None` if no call is waiting.
     fn forget_stuck(&self) -> Option<Instant> {
         let mut state = lock(&self.0);
-        if !state.waiting.is_empty() && state.progress_at.elapsed() >= state.stuck {
+        let stuck = state.stuck?;
+        if !state.waiting.is_empty() && state.progress_at.elapsed() >= stuck {
             state.generation += 1;
-            (state.calls, state.limit) = (0, CALLS_MAX);
+            (state.weight, state.limit) = (0, CALLS_MAX);
             state.admit();
         }
         state.is_watched = !state.waiting.is_empty();
-        state.is_watched.then(|| state.progress_at + state.stuck)
+        state.is_watched.then(|| state.progress_at + stuck)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn admits_large_calls_by_their_bytes_in_order() {
+        let window = CallWindow::for_large_calls();
+        let deadline = Instant::now() + Duration::from_secs(3600);
+        let huge = window.try_enter(2 * LARGE_BYTES_MAX).unwrap();
+        let mut first = window.queue(LARGE_BYTES_MAX - LARGE_BYTES_MIN, deadline);
+        let (mut second, mut third) = (window.queue(1, deadline), window.queue(1, deadline));
+        assert!(first.admitted.try_recv().is_err());
+        drop(huge);
+        assert!(first.admitted.try_recv().is_ok() && second.admitted.try_recv().is_ok());
+        assert!(third.admitted.try_recv().is_err());
     }
 }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use crate::attempt::Attempt;
-use crate::connection::{Endpoint, Transport};
+use crate::connection::{Endpoint, Transport, stub};
 use crate::data_types::Which;
 use crate::endpoints::Endpoints;
 use crate::error::{Error, Kind};
@@ -307,25 +307,13 @@ impl Client {
             request_id: request_id.into().into(),
             options: Some(options.into()),
         };
-        let inner = &self.inner;
-        let trace = inner.trace();
-        retry::run(
-            Kind::Read,
-            inner.budget(),
-            &inner.endpoints(),
-            None,
-            |connection, remaining, _| {
-                let mut timed = trace.request(request.clone());
-                timed.set_timeout(remaining);
-                async move {
-                    match connection.stub().get_write_outcome(timed).await {
-                        Ok(response) => Ok(response.into_inner().into()),
-                        Err(status) => Err(retry::failure(Kind::Read, &connection, status)),
-                    }
-                }
-            },
-        )
-        .await
+        let response = retry::unary(self, Kind::Read, |transport, _| {
+            let mut stub = stub(transport);
+            (request.clone(), move |timed| async move {
+                stub.get_write_outcome(timed).await
+            })
+        });
+        Ok(response.await?.into())
     }
 
     /// Fetches the placement table that [direct routing](ClientBuilder::direct_routing) uses for a bucket and its
@@ -409,7 +397,7 @@ impl Client {
             request.key(),
             budget,
             resend,
-            request.is_batchable(),
+            request.sharing(),
             |attempt, unknown| {
                 let mut request = request.clone();
                 if unknown {

@@ -145,13 +145,18 @@ impl<R: Compare> OnlyIf<R> {
         // With a revision condition, the server can always determine whether an earlier attempt was applied.
         let is_certain =
             condition.is_some_and(|condition| matches!(condition.test, Some(Test::Revision(_))));
-        self.client
+        let compared = self
+            .client
             .attempt(&self.request, budget, |attempt, request, unknown| {
                 let response = request.compare(attempt);
                 async move { response.await?.into_compared(unknown && !is_certain) }
             })
             .await
-            .map_err(|error| error.of(id))
+            .map_err(|error| error.of(id))?;
+        if let (Compared::Applied(written), true) = (&compared, self.request.wants_state()) {
+            written.state.require()?;
+        }
+        Ok(compared)
     }
 }
 

@@ -13,6 +13,7 @@ use tonic::{Request, Status};
 
 use crate::backoff::Backoff;
 use crate::batcher::Batcher;
+use crate::call_window::CallWindow;
 use crate::cluster_choice::{CLUSTER_HEADER, ClusterChoice};
 use crate::ejection_policy::Health;
 use crate::proto::ProbeRequest;
@@ -157,6 +158,7 @@ pub(crate) struct Endpoint {
     /// Carries the renewals and releases of locks, so that they never wait behind other calls.
     pub(crate) leases: StreamPool,
     pub(crate) batcher: Batcher,
+    pub(crate) large_calls: CallWindow,
     /// The identity that a discovered node must report, or 0 if the endpoint needs no verification.
     pub(crate) expected: Arc<AtomicU64>,
     /// The bytes that have arrived on the connection since the monitor's last tick.
@@ -196,6 +198,7 @@ impl Endpoint {
             leases: StreamPool::new(target.clone(), for_streams),
             target,
             batcher: Batcher::new(authorization.clone()),
+            large_calls: CallWindow::for_large_calls(),
             expected,
             received: Arc::default(),
             cluster: Arc::clone(&authorization.cluster),

@@ -116,5 +116,7 @@ has_options!(
     DeleteRequest,
     TouchRequest,
     UpdateRequest,
-    ScanRequest
+    ScanRequest,
+    GetHistoryRequest,
+    RevertRequest
 );

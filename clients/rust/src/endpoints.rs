@@ -4,22 +4,29 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
+use rand::seq::IteratorRandom as _;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
 use crate::batcher::CALLS_MIN;
+use crate::batcher_stream::lock;
 use crate::cluster_choice::ClusterChoice;
 use crate::connection::{Authorization, Connection, Endpoint, TokenSource};
 use crate::discovery_status::DiscoveryStatus;
+use crate::members::Followers;
 use crate::monitor::Monitor;
 use crate::no_connection::{self, NoConnection};
 use crate::placement::Router;
+use crate::proto::PlacementNode;
 use crate::regions::{RegionOptions, Regions};
 
 /// The number of consecutive calls that a busy client sends to one endpoint. Alternating on every call would split each
 /// burst of calls into smaller batches, which cost the nodes more.
 const RUN_CALLS: usize = 128;
+
+/// The number of members that a client tries at a time when none of its endpoints is reachable.
+const FALLBACKS_MAX: usize = 16;
 
 /// Builds the connection settings for an address.
 pub(crate) type Connector =
@@ -43,6 +50,9 @@ pub(crate) struct Endpoints {
     pub(crate) monitor: Arc<Monitor>,
     pub(crate) discovery: Arc<DiscoveryStatus>,
     learned: RwLock<HashMap<String, Maintained>>,
+    /// The members that the cluster has last offered.
+    pub(crate) members: Mutex<Vec<PlacementNode>>,
+    pub(crate) followers: Arc<Mutex<Followers>>,
     next: AtomicUsize,
     /// Replaces `next` for first attempts while the client is busy. Each position lasts for `RUN_CALLS` calls.
     next_in_runs: AtomicUsize,
@@ -75,10 +85,7 @@ impl Endpoints {
         let targets = targets.map(|one| (one.target.clone(), one.address.clone()));
         let started = Self::start(targets.collect(), Arc::clone(&self.settings));
         // The configured endpoints may all have left the cluster.
-        let learned = self.learned.read().unwrap_or_else(PoisonError::into_inner);
-        for (address, Maintained { endpoint, .. }) in learned.iter() {
-            started.at(address, Some(endpoint.expected.load(Ordering::Relaxed)));
-        }
+        lock(&started.members).clone_from(&lock(&self.members));
         started
     }
 
@@ -89,7 +96,10 @@ impl Endpoints {
         tasks.is_empty()
     }
 
-    fn start(addresses: Vec<(tonic::transport::Endpoint, String)>, settings: Arc<Settings>) -> Self {
+    fn start(
+        addresses: Vec<(tonic::transport::Endpoint, String)>,
+        settings: Arc<Settings>,
+    ) -> Self {
         let options = settings.regions.clone();
         let authorization = Authorization::new(settings.token.clone());
         authorization.cluster.limit_to(settings.timeout);
@@ -112,6 +122,8 @@ impl Endpoints {
             monitor: Arc::new(Monitor::new()),
             discovery: Arc::default(),
             learned: RwLock::default(),
+            members: Mutex::default(),
+            followers: Arc::default(),
             next: AtomicUsize::new(first),
             next_in_runs: AtomicUsize::new(first * RUN_CALLS),
             changed: Arc::clone(&changed),
@@ -225,16 +237,20 @@ impl Endpoints {
             return Ok(connection);
         }
         let mut changed = self.changed.subscribe();
-        let before: Vec<u64> = self.given.iter().map(|one| one.failures()).collect();
-        self.given.iter().for_each(|one| one.connect_now());
+        let start = |one: Arc<Endpoint>| {
+            let before = one.failures();
+            one.connect_now();
+            (one, before)
+        };
+        let mut tried: Vec<_> = self.given.iter().cloned().map(start).collect();
+        tried.extend(self.fallbacks().into_iter().map(start));
         loop {
             // Check this first, so that a region that becomes known in between is used.
             let is_pending = self.regions.is_pending();
             if let Some(connection) = self.usable(avoided) {
                 return Ok(connection);
             }
-            let mut failed = self.given.iter().zip(&before);
-            let is_hopeless = failed.all(|(one, before)| {
+            let is_hopeless = tried.iter().all(|(one, before)| {
                 one.failures() > *before || !self.regions.allows(&one.address)
             });
             if is_hopeless && !is_pending {
@@ -244,6 +260,18 @@ impl Endpoints {
                 return Err(self.reasons());
             }
         }
+    }
+
+    /// Starts connecting to some of the known members, which may have replaced all configured endpoints.
+    pub(crate) fn fallbacks(&self) -> Vec<Arc<Endpoint>> {
+        let members = lock(&self.members).clone().into_iter();
+        let allowed = members.filter(|node| self.regions.allows(&node.address));
+        let chosen = allowed
+            .choose_multiple(&mut rand::rng(), FALLBACKS_MAX)
+            .into_iter();
+        chosen
+            .filter_map(|node| self.at(&node.address, node.identity))
+            .collect()
     }
 
     /// Returns the addresses of the configured endpoints.

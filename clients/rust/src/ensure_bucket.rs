@@ -103,6 +103,12 @@ settings! {
     /// Sets the TTL of values that are written without an expiration. By default, they never expire.
     default_ttl(ttl: Duration),
     "ttl_ms" = ttl.as_millis().to_string(), |it| it.default_ttl?.try_into().ok();
+    /// Sets how many writes the history of each key keeps. By default, the bucket keeps no history.
+    history(writes: u32),
+    "history" = writes.to_string(), |it| it.history;
+    /// Sets how long the history keeps a write after it has been replaced. The default is 7 days.
+    history_age(age: Duration),
+    "history_ms" = age.as_millis().to_string(), |it| it.history_age?.try_into().ok();
     /// Sets the replication factor. The default is the cluster's.
     replication(replicas: u32),
     "replication" = replicas.to_string(), |it| Some(it.replication);
@@ -200,7 +206,8 @@ impl EnsureBucket {
                 attempts: 1,
                 deadline,
             };
-            let Err(error) = retry::run(Kind::Write, budget, &inner.endpoints(), None, create).await
+            let Err(error) =
+                retry::run(Kind::Write, budget, &inner.endpoints(), None, create).await
             else {
                 return Ok(true);
             };

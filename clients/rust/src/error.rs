@@ -50,6 +50,7 @@ struct Inner {
     transient: bool,
     /// True if the error is a connection failure rather than an error that a node returned.
     broken: bool,
+    is_applied: bool,
     attempts: u32,
     request_id: Option<RequestId>,
     endpoint: Option<String>,
@@ -110,16 +111,26 @@ impl Error {
 
     /// Returns the outcome of the failed write.
     ///
-    /// Returns `None` if no write failed. That is the case for a read, and for an update that stored its value but then
-    /// failed to resolve a [conflict](Self::conflict).
+    /// Returns `None` if no write failed. That is the case for a read, and for an operation that failed after its write
+    /// [was applied](Self::is_applied).
     #[must_use]
     pub fn outcome(&self) -> Option<Outcome> {
         self.0.outcome
     }
 
+    /// Returns true if the operation's write was applied, and a later step failed, such as decoding the previous value or
+    /// resolving a [conflict](Self::conflict).
+    #[must_use]
+    pub fn is_applied(&self) -> bool {
+        self.0.is_applied || self.conflict().is_some_and(|conflict| conflict.applied)
+    }
+
     /// Returns true if retrying the operation can't apply it twice. A write must be retried with the same request ID.
     #[must_use]
     pub fn is_safe_to_retry(&self) -> bool {
+        if self.0.is_applied {
+            return false;
+        }
         // A second bulk write has new request IDs.
         if !self.0.failed_keys.is_empty() {
             return self.outcome() == Some(Outcome::NotApplied);
@@ -195,6 +206,18 @@ impl Error {
         self.0.transient
     }
 
+    /// Returns true if the same request may succeed when it has a new timeout.
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.0.transient || self.0.code == Code::DeadlineExceeded
+    }
+
+    /// Marks a failure that occurred after the write was applied.
+    pub(crate) fn after_write(mut self) -> Self {
+        self.0.message = format!("the write was applied, but {}", self.0.message);
+        (self.0.outcome, self.0.is_applied) = (None, true);
+        self
+    }
+
     /// Creates an error that the client detected before sending anything.
     pub(crate) fn local(kind: Kind, code: Code, message: impl Into<String>) -> Self {
         Self(Box::new(Inner {
@@ -205,6 +228,7 @@ impl Error {
             outcome: kind.outcome(Outcome::NotApplied),
             transient: false,
             broken: false,
+            is_applied: false,
             attempts: 0,
             request_id: None,
             endpoint: None,
@@ -352,6 +376,7 @@ impl Error {
             outcome: kind.outcome(outcome),
             transient,
             broken: false,
+            is_applied: false,
             attempts: 1,
             request_id: None,
             endpoint: None,

@@ -11,6 +11,7 @@ use crate::defaults::{self, Inherited};
 use crate::error::{Error, Kind};
 use crate::operation::wire_duration;
 use crate::proto::{self, MergedValue, change::Change, version::Body};
+use crate::request::Sharing;
 use crate::start_deadline::Resend;
 use crate::trace::Trace;
 use crate::{Client, Context, ReadOptions, RequestId, WriteOptions, retry, status};
@@ -162,7 +163,16 @@ impl Field {
         F: Future<Output = Result<A, Status>> + Send,
     {
         let budget = self.client.inner.budget();
-        retry::on_key(&self.client, kind, &self.key, budget, resend, true, send).await
+        retry::on_key(
+            &self.client,
+            kind,
+            &self.key,
+            budget,
+            resend,
+            Sharing::Stream,
+            send,
+        )
+        .await
     }
 
     pub(crate) fn trace(&self) -> Trace {

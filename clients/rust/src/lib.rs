@@ -35,6 +35,8 @@
 //! - [`Client::pipeline`] keeps many operations in flight on one stream.
 //! - [`Client::batch_get`] and [`Client::batch_write`] send up to 1,000 items in one call.
 //! - [`Client::scan`] lists keys, and [`Client::watch`] streams their changes.
+//! - [`Bucket::mirror`] serves a range of keys from memory.
+//! - [`Client::history`] shows who changed a key, and [`Client::revert`] undoes a change.
 //! - [`ClientBuilder::direct_routing`] sends each request directly to a replica of its key.
 //!
 //! # Failures
@@ -84,8 +86,14 @@ mod exact;
 mod failover_policy;
 mod field;
 mod finite;
+mod history;
 mod lease;
+mod link;
+mod listing;
 mod lock;
+mod members;
+mod mirror;
+mod mirror_copy;
 mod monitor;
 mod no_connection;
 mod operation;
@@ -99,6 +107,7 @@ mod resolver;
 mod results;
 mod resumed;
 mod retry;
+mod revert;
 mod runtimes;
 mod scan;
 mod session;
@@ -126,7 +135,7 @@ mod watch;
 
 pub use batch::{BatchGet, BatchResults, BatchWrite, Mutation};
 pub use bucket::{Bucket, BucketPut, BucketUpdate};
-pub use bucket_streams::{BucketEntries, BucketEvent, BucketEvents};
+pub use bucket_streams::{BucketEntries, BucketEvent, BucketEvents, BucketScan};
 pub use bucket_writes::{BucketPutIfAbsent, BucketPutMany};
 pub use builder::ClientBuilder;
 pub use client::Client;
@@ -138,26 +147,31 @@ pub use data_types::{Extremum, Flag, Register, SharedSet};
 pub use delete_range::DeletePrefixResult;
 pub use ensure_bucket::EnsureBucket;
 pub use error::{Error, Outcome, UnresolvedConflict};
+pub use history::{GetHistory, History, HistoryEntry, Point};
+pub use listing::Row;
 pub use lock::{Acquire, Lock};
+pub use mirror::{Mirror, MirrorChange};
 pub use operation::{Batched, Delete, Expiry, Get, OperationFuture, Put, Stateless, Target, Touch};
 pub use options::{ReadOptions, RequestId, Strength, WriteOptions};
 pub use pipeline::Pipeline;
 pub use placement::Placement;
+pub use proto::get_history_response::Cut as HistoryCut;
 pub use proto::{
     BlindWrite, ConflictMode, ConflictPolicy, ConsistencyLevel, Durability, ErrorDetail,
-    ErrorReason, Handoff,
+    ErrorReason, Handoff, RevertOutcome,
 };
 pub use resolver::{Resolver, last_value, last_writer, union};
 pub use results::{
     Absent, Conflict, Found, GetResult, PutResult, ReadReport, TouchResult, WriteOutcome,
     WriteReport,
 };
+pub use revert::{Revert, RevertPrefix, Reverted, RevertedPrefix, SkippedKey};
 pub use scan::{Entry, KeyState, Scan, ScanProgress, ScanResults};
 pub use session::Session;
 pub use tonic::Code;
 #[cfg(feature = "tls")]
 pub use tonic::transport::{Certificate, ClientTlsConfig, Identity};
-pub use transaction::{Snapshot, Transaction, TransactionResult};
+pub use transaction::{NewCount, Snapshot, Transaction, TransactionResult};
 pub use update::{Change, Update, Updated};
 pub use value::Value;
 pub use version::{Context, Dot, Stamp, VectorClock, Version};

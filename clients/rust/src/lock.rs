@@ -14,6 +14,7 @@ use crate::backoff::Backoff;
 use crate::connection::Transport;
 use crate::error::{Error, Kind, Outcome};
 use crate::lease::Lease;
+use crate::members::Following;
 use crate::operation::{Expiry, OperationFuture};
 use crate::proto::key_value_service_client::KeyValueServiceClient;
 use crate::proto::{WaitForLockRequest, WaitForLockResponse};
@@ -82,6 +83,7 @@ impl Acquire {
         tokio::spawn(self.client.inner.trace().scope(async move {
             let holder = self.holder.take().unwrap_or_else(this_process);
             let mut earlier = Earlier::default();
+            let _following = Following::start(&self.client, &self.bucket);
             let acquired = self.keep_trying(&holder, &mut earlier, &mut caller).await;
             let has_failed = acquired.is_err();
             // If the caller is gone, this drops the unclaimed lock, which releases it.
@@ -277,11 +279,16 @@ impl Acquire {
             }
         }
         let revision = taken.revision.unwrap_or_default();
-        let renewer = if self.is_renewed {
-            tokio::spawn(renew(Arc::clone(&held)))
-        } else {
-            tokio::spawn(expire(Arc::clone(&held)))
-        };
+        let following = Following::start(&self.client, &self.bucket);
+        let (kept, is_renewed) = (Arc::clone(&held), self.is_renewed);
+        let renewer = tokio::spawn(async move {
+            let _following = following;
+            if is_renewed {
+                renew(kept).await;
+            } else {
+                expire(kept).await;
+            }
+        });
         Ok(Some(Lock {
             token: revision,
             lease: Arc::new(Lease::new(request::key(&self.bucket, &self.name), revision)),
@@ -336,7 +343,7 @@ fn is_worth_waiting(error: &Error, is_first_try: bool) -> bool {
     if is_first_try && error.detail().is_none() && error.outcome() == Some(Outcome::NotApplied) {
         return false;
     }
-    error.is_transient() || matches!(error.code(), Code::DeadlineExceeded | Code::Aborted)
+    error.is_temporary() || error.code() == Code::Aborted
 }
 
 impl IntoFuture for Acquire {

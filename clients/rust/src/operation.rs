@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use crate::defaults::{self, Inherited};
 use crate::proto::{self, BlindWrite, delete_request, put_request, touch_request};
-use crate::request::{self, Call, Request as _};
+use crate::request::{self, Call, KeyResult as _, Request as _};
 use crate::{
     Client, Condition, Context, Error, GetResult, OnlyIf, Pipeline, PutResult, ReadOptions,
     RequestId, Strength, TouchResult, Value, WriteOptions,
@@ -51,7 +51,14 @@ macro_rules! operation {
             fn into_future(self) -> Self::IntoFuture {
                 let target = self.target;
                 let send = move |request| target.clone().call::<$request>(request);
-                Box::pin(defaults::send(self.request, self.inherited, send))
+                if !self.request.wants_state() {
+                    return Box::pin(defaults::send(self.request, self.inherited, send));
+                }
+                Box::pin(async move {
+                    let result = defaults::send(self.request, self.inherited, send).await?;
+                    result.state().require()?;
+                    Ok(result)
+                })
             }
         }
 
@@ -210,6 +217,14 @@ impl<T> Put<T> {
     }
 }
 
+impl<T: Target> Put<T> {
+    /// Returns the state that the write replaces, in [`PutResult::previous`].
+    pub fn return_previous(mut self) -> Self {
+        self.request.return_previous = Some(true);
+        self
+    }
+}
+
 impl Put<Client> {
     /// Stores the value only if the condition is true when the write is applied. Requires a linearizable bucket.
     ///
@@ -285,6 +300,21 @@ impl<T> Delete<T> {
             inherited: Inherited::ALL,
         }
     }
+
+    /// Also erases the key's history, for example because a secret was stored by mistake.
+    pub fn purge(mut self) -> Self {
+        self.request.purge = Some(true);
+        self
+    }
+}
+
+impl<T: Target> Delete<T> {
+    /// Returns the state that the delete replaces, in [`PutResult::previous`]. In a linearizable bucket, exactly one of
+    /// several concurrent deletes gets the value.
+    pub fn return_previous(mut self) -> Self {
+        self.request.return_previous = Some(true);
+        self
+    }
 }
 
 impl Delete<Client> {
@@ -356,6 +386,14 @@ impl<T> Touch<T> {
             request,
             inherited: Inherited::ALL,
         }
+    }
+}
+
+impl<T> Touch<T> {
+    /// Returns the state after the touch, in [`TouchResult::current`].
+    pub fn return_value(mut self) -> Self {
+        self.request.return_value = Some(true);
+        self
     }
 }
 

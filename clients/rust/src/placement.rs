@@ -9,6 +9,7 @@ use tonic::Code;
 use twox_hash::XxHash64;
 
 use crate::batcher::CALLS_MIN;
+use crate::batcher_stream::lock;
 use crate::connection::Endpoint;
 use crate::endpoints::Endpoints;
 use crate::error::{Error, Kind};
@@ -128,13 +129,40 @@ impl Placement {
             .map(|&node| node as usize)
     }
 
+    /// Fetches a table. If `listed` has the client's endpoints, the cluster decides whether it offers its members.
     pub(crate) async fn fetch(
         endpoints: &Endpoints,
         budget: Budget,
         bucket: &str,
         listed: Vec<String>,
     ) -> Result<Arc<Self>, Error> {
-        let response = retry::run(
+        let mut response = Self::request(endpoints, budget, bucket, &listed).await?;
+        if !listed.is_empty() {
+            let known = lock(&endpoints.members)
+                .first()
+                .map(|node| node.region.clone());
+            if let Some(region) = known.filter(|_| offered(&response.nodes).is_empty()) {
+                // The cluster has offered its members before, so one of the endpoints has probably left it.
+                let near = response.nodes.iter().filter(|node| node.region == region);
+                let near: Vec<_> = near.map(|node| node.address.clone()).collect();
+                if !near.is_empty() {
+                    response = Self::request(endpoints, budget, bucket, &near).await?;
+                }
+            }
+            endpoints.discovery.fetched(&response);
+        }
+        Self::try_from(response)
+            .map(Arc::new)
+            .map_err(|message| Error::local(Kind::Read, Code::Internal, message))
+    }
+
+    async fn request(
+        endpoints: &Endpoints,
+        budget: Budget,
+        bucket: &str,
+        listed: &[String],
+    ) -> Result<GetPlacementResponse, Error> {
+        retry::run(
             Kind::Read,
             budget,
             endpoints,
@@ -143,7 +171,7 @@ impl Placement {
                 let mut request = tonic::Request::new(GetPlacementRequest {
                     bucket: bucket.to_owned(),
                     all_regions: None,
-                    endpoints: listed.clone(),
+                    endpoints: listed.to_vec(),
                 });
                 request.set_timeout(remaining);
                 async move {
@@ -155,14 +183,14 @@ impl Placement {
                 }
             },
         )
-        .await?;
-        if !listed.is_empty() {
-            endpoints.discovery.fetched(&response);
-        }
-        Self::try_from(response)
-            .map(Arc::new)
-            .map_err(|message| Error::local(Kind::Read, Code::Internal, message))
+        .await
     }
+}
+
+/// Returns the nodes that the client may connect to.
+fn offered(nodes: &[proto::PlacementNode]) -> Vec<proto::PlacementNode> {
+    let offered = nodes.iter().filter(|node| node.identity.is_some());
+    offered.cloned().collect()
 }
 
 impl fmt::Debug for Placement {
@@ -291,14 +319,7 @@ impl Router {
         route: Route,
     ) -> Option<Arc<Endpoint>> {
         let endpoints = &client.inner.endpoints();
-        let take =
-            |flag: &AtomicBool| flag.load(Ordering::Relaxed) && flag.swap(false, Ordering::Relaxed);
-        if take(&endpoints.regions.has_switched) || take(&endpoints.cluster.has_switched) {
-            self.tables
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .clear();
-        }
+        self.forget_after_switch(endpoints);
         if self.is_optional {
             return self.member(client, endpoints, key, route);
         }
@@ -320,6 +341,24 @@ impl Router {
         })
     }
 
+    /// Forgets the tables and members of a region or a cluster that the client has left.
+    fn forget_after_switch(&self, endpoints: &Endpoints) {
+        let take =
+            |flag: &AtomicBool| flag.load(Ordering::Relaxed) && flag.swap(false, Ordering::Relaxed);
+        if take(&endpoints.regions.has_switched) || take(&endpoints.cluster.has_switched) {
+            lock(&self.tables).clear();
+            lock(&endpoints.members).clear();
+        }
+    }
+
+    /// Fetches a bucket's table now, and returns whether the cluster offers its members.
+    pub(crate) async fn refresh(&self, client: &Client, bucket: &str) -> Result<bool, Error> {
+        self.forget_after_switch(&client.inner.endpoints());
+        self.table(bucket)
+            .load(client, bucket, self.is_optional)
+            .await
+    }
+
     /// Returns a node's endpoint, unless the client must not connect to the node.
     fn permitted(
         &self,
@@ -334,7 +373,13 @@ impl Router {
     }
 
     /// Picks among the connected candidates in round-robin order, so that a hot key doesn't load one node.
-    fn member(&self, client: &Client, endpoints: &Endpoints, key: &proto::Key, route: Route) -> Option<Arc<Endpoint>> {
+    fn member(
+        &self,
+        client: &Client,
+        endpoints: &Endpoints,
+        key: &proto::Key,
+        route: Route,
+    ) -> Option<Arc<Endpoint>> {
         let Some(placement) = self.known(&key.bucket).and_then(|table| table.placement()) else {
             let misses = self.misses.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
             if misses.is_multiple_of(REQUESTS_PER_FETCH) {
@@ -445,35 +490,38 @@ impl Table {
         }
         *next_fetch_at = Some(now + REFRESH_MIN);
         let table = Arc::clone(self);
-        let inner = Arc::clone(&client.inner);
-        let bucket = bucket.to_owned();
+        let (client, bucket) = (client.clone(), bucket.to_owned());
         tokio::spawn(async move {
-            let endpoints = &inner.endpoints();
-            let listed = endpoints
-                .listed()
-                .filter(|_| is_optional)
-                .map(str::to_owned)
-                .collect();
-            if let Ok(placement) =
-                Placement::fetch(endpoints, inner.budget(), &bucket, listed).await
-            {
-                if !is_optional {
-                    let nodes = placement.nodes.iter();
-                    let all: Vec<_> = nodes
-                        .filter_map(|node| endpoints.at(&node.address, node.identity))
-                        .collect();
-                    endpoints.connect_to(&all, CONNECT_WITHIN).await;
-                }
-                let place = table.placement.write();
-                *place.unwrap_or_else(PoisonError::into_inner) = Some(placement);
-                if let Some(router) = &endpoints.router {
-                    endpoints.retain(&router.addresses());
-                }
-            } else if is_optional {
+            if table.load(&client, &bucket, is_optional).await.is_err() && is_optional {
                 *next_fetch_at = Some(now + FAILED_FETCH_PAUSE);
             }
             drop(next_fetch_at);
         });
+    }
+
+    /// Returns whether the cluster offers its members.
+    async fn load(&self, client: &Client, bucket: &str, is_optional: bool) -> Result<bool, Error> {
+        let endpoints = &client.inner.endpoints();
+        let listed = endpoints.listed().filter(|_| is_optional);
+        let listed = listed.map(str::to_owned).collect();
+        let placement = Placement::fetch(endpoints, client.inner.budget(), bucket, listed).await?;
+        endpoints.regions.learn(&placement.nodes);
+        if !is_optional {
+            let nodes = placement.nodes.iter();
+            let all: Vec<_> = nodes
+                .filter_map(|node| endpoints.at(&node.address, node.identity))
+                .collect();
+            endpoints.connect_to(&all, CONNECT_WITHIN).await;
+        }
+        let members = offered(&placement.nodes);
+        let has_members = !members.is_empty();
+        *lock(&endpoints.members) = members;
+        let place = self.placement.write();
+        *place.unwrap_or_else(PoisonError::into_inner) = Some(placement);
+        if let Some(router) = &endpoints.router {
+            endpoints.retain(&router.addresses());
+        }
+        Ok(has_members)
     }
 }
 

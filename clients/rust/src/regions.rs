@@ -142,6 +142,14 @@ impl Regions {
         }
     }
 
+    /// Records the regions of members, which may have joined after the last probe.
+    pub(crate) fn learn(&self, nodes: &[crate::proto::PlacementNode]) {
+        let regions = nodes
+            .iter()
+            .filter_map(|node| Some((node.address.clone(), node.region.clone()?)));
+        self.state().region_of.extend(regions);
+    }
+
     /// Returns true if the client is still learning the regions, or is about to switch.
     pub(crate) fn is_pending(&self) -> bool {
         let has_none = !self.listed.iter().any(|one| self.allows(&one.address));

@@ -3,10 +3,11 @@ use std::future::Future;
 use bytes::Bytes;
 use tonic::Status;
 
-use crate::attempt::Attempt;
+use crate::attempt::{Attempt, is_lease_call};
 use crate::error::{Error, Kind};
 use crate::options::RequestId;
 use crate::proto::{self, mutation, operation, operation_result};
+use crate::results::Returned;
 use crate::{Context, GetResult, PutResult, TouchResult, results};
 
 /// Runs operations. The trait is sealed: other crates can't name or implement it.
@@ -31,9 +32,14 @@ pub trait Request: Clone + Send + Sync + 'static {
         0
     }
 
-    /// Returns true if the request may share a stream with other calls.
-    fn is_batchable(&self) -> bool {
-        true
+    /// Returns which other calls the request shares a stream or a connection with.
+    fn sharing(&self) -> Sharing {
+        Sharing::Stream
+    }
+
+    /// Returns true if a write asks for the previous or current state of its key.
+    fn wants_state(&self) -> bool {
+        false
     }
 
     /// Sets the causal context. A read returns at least the versions that the context covers, and a write replaces
@@ -63,6 +69,17 @@ pub trait Request: Clone + Send + Sync + 'static {
     fn from_pipeline(result: operation_result::Result) -> Option<Self::Output>;
 }
 
+/// What a call shares with the client's other calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sharing {
+    /// The call may be batched.
+    Stream,
+    /// The call is unary.
+    Connection,
+    /// The call renews or releases a lock, so it never waits behind other calls.
+    Nothing,
+}
+
 /// The result of a single-key operation.
 pub trait KeyResult: Send + 'static {
     /// Returns the context that covers the versions that were read or written.
@@ -70,6 +87,11 @@ pub trait KeyResult: Send + 'static {
 
     /// Returns the map version that the coordinator used, if the response includes it.
     fn topology_epoch(&self) -> Option<u64>;
+
+    /// Returns the state of the key that a write has returned.
+    fn state(&self) -> &Returned {
+        &Returned::Nothing
+    }
 }
 
 /// Builds a key. `place` is a name of the form `bucket` or `bucket/group`.
@@ -88,13 +110,12 @@ pub(crate) fn key(place: impl Into<String>, key: impl AsRef<[u8]>) -> proto::Key
     }
 }
 
-/// Returns the range of all keys in a group, or of all ungrouped keys in a bucket. A bucket's range excludes grouped
-/// keys, because the caller would receive them without their group names.
+/// Returns the range of all keys in a group or a bucket. With a bound, a bucket's range has only ungrouped keys.
 pub(crate) fn key_range(place: String) -> proto::KeyRange {
     let (bucket, group) = split_place(place);
     proto::KeyRange {
         bucket,
-        group: Some(group.unwrap_or_default()),
+        group,
         ..proto::KeyRange::default()
     }
 }
@@ -119,13 +140,17 @@ pub(crate) fn own_name(key: Option<proto::Key>) -> Bytes {
     key.group_key.unwrap_or(key.key)
 }
 
+pub(crate) fn group_of(key: Option<&proto::Key>) -> Option<String> {
+    Some(String::from_utf8_lossy(key?.group.as_ref()?).into_owned())
+}
+
 /// Normalizes a bucket name. The empty string is an alias for "default".
 pub(crate) fn bucket_name(bucket: &str) -> &str {
     if bucket.is_empty() { "default" } else { bucket }
 }
 
 /// Assigns a random request ID unless the write already has one.
-fn identify(options: &mut Option<proto::WriteOptions>) -> Option<RequestId> {
+pub(crate) fn identify(options: &mut Option<proto::WriteOptions>) -> Option<RequestId> {
     let options = options.get_or_insert_default();
     if options.request_id.is_empty() {
         options.request_id = RequestId::random().into();
@@ -135,7 +160,7 @@ fn identify(options: &mut Option<proto::WriteOptions>) -> Option<RequestId> {
     RequestId::try_from(options.request_id.as_ref()).ok()
 }
 
-fn mark(options: &mut Option<proto::WriteOptions>) {
+pub(crate) fn mark(options: &mut Option<proto::WriteOptions>) {
     options.get_or_insert_default().retry = Some(true);
 }
 
@@ -217,6 +242,10 @@ impl Request for proto::PutRequest {
         self.value.as_ref().map_or(0, |value| value.data.len())
     }
 
+    fn wants_state(&self) -> bool {
+        self.return_previous()
+    }
+
     fn key(&self) -> &proto::Key {
         key_of(self.key.as_ref())
     }
@@ -261,9 +290,19 @@ impl Request for proto::DeleteRequest {
     type Output = PutResult;
     const KIND: Kind = Kind::Write;
 
-    fn is_batchable(&self) -> bool {
-        !matches!(&self.causality, Some(proto::delete_request::Causality::Context(context))
-            if crate::attempt::is_lease_call(context, self.options.as_ref()))
+    fn sharing(&self) -> Sharing {
+        match &self.causality {
+            Some(proto::delete_request::Causality::Context(context))
+                if is_lease_call(context, self.options.as_ref()) =>
+            {
+                Sharing::Nothing
+            }
+            _ => Sharing::Stream,
+        }
+    }
+
+    fn wants_state(&self) -> bool {
+        self.return_previous()
     }
 
     fn key(&self) -> &proto::Key {
@@ -310,8 +349,16 @@ impl Request for proto::TouchRequest {
     type Output = TouchResult;
     const KIND: Kind = Kind::Write;
 
-    fn is_batchable(&self) -> bool {
-        false
+    fn sharing(&self) -> Sharing {
+        if is_lease_call(&self.context, self.options.as_ref()) {
+            Sharing::Nothing
+        } else {
+            Sharing::Connection
+        }
+    }
+
+    fn wants_state(&self) -> bool {
+        self.return_value()
     }
 
     fn key(&self) -> &proto::Key {
@@ -363,6 +410,10 @@ impl KeyResult for GetResult {
 }
 
 impl KeyResult for PutResult {
+    fn state(&self) -> &Returned {
+        &self.state
+    }
+
     fn seen(&self) -> &Context {
         &self.context
     }
@@ -373,6 +424,10 @@ impl KeyResult for PutResult {
 }
 
 impl KeyResult for TouchResult {
+    fn state(&self) -> &Returned {
+        &self.state
+    }
+
     fn seen(&self) -> &Context {
         &self.context
     }

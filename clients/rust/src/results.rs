@@ -1,8 +1,9 @@
 use tonic::Status;
 
+use crate::error::Kind;
 use crate::proto::{self, ConsistencyLevel};
 use crate::status;
-use crate::{Context, Dot, Stamp, Value, Version};
+use crate::{Code, Context, Dot, Error, Stamp, Value, Version};
 
 /// The result of a read: one value, several concurrent versions, or no value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,6 +107,61 @@ pub struct PutResult {
     pub report: WriteReport,
     /// The key's revision after this write. `None` if the bucket is not linearizable.
     pub revision: Option<u64>,
+    /// Whether the key had a value just before a delete. `None` for a put, and if the node didn't read the key.
+    pub existed: Option<bool>,
+    pub(crate) state: Returned,
+}
+
+impl PutResult {
+    /// Returns the state that the write replaced, if you asked for it with `return_previous`.
+    #[must_use]
+    pub fn previous(&self) -> Option<&GetResult> {
+        self.state.plain()
+    }
+}
+
+/// The state of a key that a write has returned.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Returned {
+    /// The response has no state.
+    Nothing,
+    /// The result that a get would return.
+    Plain(Box<GetResult>),
+    /// The key holds a CRDT.
+    Merged,
+}
+
+impl Returned {
+    fn of(state: Option<proto::GetResponse>) -> Self {
+        match state {
+            None => Self::Nothing,
+            Some(state) if type_mismatch(&state).is_some() => Self::Merged,
+            Some(state) => Self::Plain(Box::new(state.into())),
+        }
+    }
+
+    fn plain(&self) -> Option<&GetResult> {
+        match self {
+            Self::Plain(found) => Some(found),
+            Self::Nothing | Self::Merged => None,
+        }
+    }
+
+    /// Returns the state that a write has asked for.
+    pub(crate) fn require(&self) -> Result<&GetResult, Error> {
+        let (code, problem) = match self {
+            Self::Plain(found) => return Ok(found),
+            Self::Nothing => (
+                Code::Unimplemented,
+                "the node can't return the key's state: upgrade the cluster",
+            ),
+            Self::Merged => (
+                Code::FailedPrecondition,
+                "the key's state is a CRDT, which this call can't return",
+            ),
+        };
+        Err(Error::local(Kind::Write, code, problem).after_write())
+    }
 }
 
 /// The result of a touch.
@@ -116,9 +172,16 @@ pub struct TouchResult {
     pub context: Context,
     /// Details of how the write was replicated. `None` if the key was absent, so nothing was written.
     pub report: Option<WriteReport>,
+    pub(crate) state: Returned,
 }
 
 impl TouchResult {
+    /// Returns the state after the touch, if you asked for it with [`return_value`](crate::Touch::return_value).
+    #[must_use]
+    pub fn current(&self) -> Option<&GetResult> {
+        self.state.plain()
+    }
+
     /// Returns true if the key had a value and its expiration was changed.
     #[must_use]
     pub fn is_applied(&self) -> bool {
@@ -270,6 +333,8 @@ impl From<proto::PutResponse> for PutResult {
             versions_held: response.versions_held,
             report: response.report.unwrap_or_default().into(),
             revision: response.revision,
+            existed: None,
+            state: Returned::of(response.previous),
         }
     }
 }
@@ -282,6 +347,8 @@ impl From<proto::DeleteResponse> for PutResult {
             versions_held: response.versions_held,
             report: response.report.unwrap_or_default().into(),
             revision: response.revision,
+            existed: response.existed,
+            state: Returned::of(response.previous),
         }
     }
 }
@@ -293,6 +360,7 @@ impl From<proto::TouchResponse> for TouchResult {
             report: response
                 .applied
                 .then(|| response.report.unwrap_or_default().into()),
+            state: Returned::of(response.current),
         }
     }
 }

@@ -10,18 +10,23 @@ use std::time::Duration;
 use std::vec;
 
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tonic::{Status, Streaming};
 
 use crate::connection::{Connection, Transport};
 use crate::ejection_policy::Load;
 use crate::endpoints::Endpoints;
 use crate::error::{Error, Kind};
+use crate::link::Link;
+use crate::members::Following;
 use crate::monitor::Flight;
 use crate::regions::Regions;
 use crate::retry::{self, Attempts, Budget};
 use crate::trace::Trace;
 use crate::{Client, Entry, ErrorReason, GetResult, KeyState, defaults, proto, request};
+
+/// How long a lasting stream waits after a timeout, which a proxy can report at once.
+const TIMEOUT_PAUSE: Duration = Duration::from_millis(250);
 
 /// A streaming call that can resume after any of its messages.
 pub(crate) trait Resumable: Send + Sync + 'static {
@@ -35,13 +40,26 @@ pub(crate) trait Resumable: Send + Sync + 'static {
     /// only silence reveals a frozen node behind it.
     const SILENCE_MAX: Duration;
 
-    const IS_WATCH: bool = false;
-
     fn open(
         &self,
         transport: Transport,
         trace: &Trace,
     ) -> impl Future<Output = Result<Streaming<Self::Message>, Status>> + Send;
+
+    /// Returns the bucket of a watch, for which the client follows the cluster's members.
+    fn watched_bucket(&self) -> Option<&str> {
+        None
+    }
+
+    /// Returns true if the stream reconnects without a time limit, as a watch does once it has started.
+    fn is_lasting(&self) -> bool {
+        false
+    }
+
+    /// Fails if the consumer must not get this message.
+    fn check(&self, _: &Self::Message) -> impl Future<Output = Result<(), Error>> + Send {
+        async { Ok(()) }
+    }
 
     /// Moves the resume position past `message`. Returns false if the stream is complete.
     fn advance(&mut self, message: &Self::Message) -> bool;
@@ -72,6 +90,7 @@ pub(crate) struct Items<M, T> {
 struct Reader {
     is_waiting: AtomicBool,
     returned_at: Mutex<Instant>,
+    link: Link,
 }
 
 impl Reader {
@@ -119,6 +138,7 @@ impl<M: Send + 'static, T> Items<M, T> {
         let reader = Arc::new(Reader {
             is_waiting: AtomicBool::new(false),
             returned_at: Mutex::new(Instant::now()),
+            link: Link::default(),
         });
         Self {
             driver: Some(Box::pin(follow(
@@ -134,6 +154,10 @@ impl<M: Send + 'static, T> Items<M, T> {
             given: None,
             used: None,
         }
+    }
+
+    pub(crate) fn link(&self) -> &Link {
+        &self.reader.link
     }
 
     pub(crate) fn poll_next(
@@ -187,6 +211,9 @@ async fn follow<R: Resumable>(
         let budget = inner.budget();
         Attempts::new(Kind::Read, Budget { attempts, ..budget })
     };
+    let _following = request
+        .watched_bucket()
+        .map(|bucket| Following::start(&client, bucket));
     let mut attempts = fresh_attempts();
     // The endpoints that have failed since the stream last delivered a message.
     let mut failed = HashSet::new();
@@ -245,7 +272,11 @@ async fn follow<R: Resumable>(
         if defaults::are_rejected(&failure) && request.remove_defaults() {
             continue;
         }
-        if failure.is_over_quota() {
+        let is_lasting = request.is_lasting() && failure.is_temporary();
+        if is_lasting {
+            reader.link.report(Some(&failure));
+        }
+        if is_lasting || failure.is_over_quota() {
             attempts.restart_timeout(&failure, inner.budget());
         }
         // The retry delay of a full node doesn't apply to the other nodes.
@@ -255,6 +286,10 @@ async fn follow<R: Resumable>(
             continue;
         }
         if !attempts.pause(&failure).await {
+            if is_lasting {
+                sleep(TIMEOUT_PAUSE).await;
+                continue;
+            }
             let failure = failure.after(attempts.made().max(1), false);
             // The receiver may have been dropped.
             let _ = messages.send(Err(failure)).await;
@@ -275,7 +310,7 @@ async fn forward<R: Resumable>(
     let silence = || reader.waited(R::SILENCE_MAX);
     let (regions, monitor) = (&endpoints.regions, &endpoints.monitor);
     let flight = &mut monitor.begin(&connection.endpoint, Load::Stream, Some(Duration::ZERO));
-    if R::IS_WATCH {
+    if request.watched_bucket().is_some() {
         flight.mark_as_watch();
     }
     let reservation = unless_moved(
@@ -292,6 +327,8 @@ async fn forward<R: Resumable>(
         unless_moved(regions, flight, connection, silence(), stream.message()).await?
     {
         *has_moved = true;
+        reader.link.report(None);
+        request.check(&message).await?;
         let is_last = !request.advance(&message);
         if messages.send(Ok(message)).await.is_err() || is_last {
             return Ok(());
@@ -330,6 +367,7 @@ impl Entry {
             is_merged.then(|| version.body.take()).flatten()
         });
         Self {
+            group: request::group_of(key.as_ref()),
             key: request::own_name(key),
             state: match merged {
                 Some(proto::version::Body::Merged(value)) => KeyState::Merged(value),

@@ -7,13 +7,15 @@ use tonic::Code;
 
 use crate::attempt::Attempt;
 use crate::backoff::Backoff;
-use crate::call_window::Slot;
+use crate::batcher::REQUEST_BYTES_MAX;
+use crate::call_window::{CallWindow, Slot};
 use crate::cluster_choice::CLUSTER_HEADER;
-use crate::connection::{Connection, Endpoint};
+use crate::connection::{Connection, Endpoint, Transport};
 use crate::ejection_policy::Load;
 use crate::endpoints::Endpoints;
 use crate::error::{Error, Kind, Outcome};
 use crate::placement::Route;
+use crate::request::Sharing;
 use crate::start_deadline::{Resend, StartDeadline};
 use crate::{Client, proto};
 
@@ -37,6 +39,7 @@ pub(crate) struct Attempts {
     unknown: bool,
     failed_at: Option<String>,
     value_bytes: usize,
+    sharing: Sharing,
     /// The minimum delay before the next attempt.
     hold: Duration,
 }
@@ -51,6 +54,7 @@ impl Attempts {
             unknown: false,
             failed_at: None,
             value_bytes: 0,
+            sharing: Sharing::Connection,
             hold: Duration::ZERO,
         }
     }
@@ -71,6 +75,7 @@ impl Attempts {
             let connection = self.choose(endpoints, replica.as_ref()).await?;
             let endpoint = &connection.endpoint;
             if self.kind == Kind::Read
+                || self.sharing == Sharing::Nothing
                 || !monitor.is_unchecked(endpoint, self.value_bytes)
                 || !Box::pin(monitor.rejects(endpoint, self.remaining() / 2)).await
             {
@@ -79,23 +84,35 @@ impl Attempts {
         }
     }
 
-    /// Waits until the endpoint of a batchable first attempt has room for it. If the endpoint fails during the wait, the
+    /// Returns the window that the current attempt must enter, if any, and the attempt's weight in it.
+    fn window<'a>(&self, endpoint: &'a Endpoint) -> Option<(&'a CallWindow, usize)> {
+        if self.value_bytes > REQUEST_BYTES_MAX {
+            return Some((&endpoint.large_calls, self.value_bytes));
+        }
+        (self.sharing == Sharing::Stream && self.made == 1).then_some((&endpoint.batcher.window, 1))
+    }
+
+    /// Waits until the attempt's endpoint has room for it. If the endpoint fails during the wait, the
     /// attempt moves to another one. It moves only once, because every endpoint may have failed.
     async fn wait_for_slot(
         &mut self,
         endpoints: &Endpoints,
         mut connection: Connection,
     ) -> Result<(Connection, Option<Slot>), Error> {
+        let mut has_moved = false;
         loop {
             let endpoint = Arc::clone(&connection.endpoint);
-            let Some(slot) = endpoint.batcher.window.wait(self.budget.deadline).await else {
+            let Some((window, weight)) = self.window(&endpoint) else {
+                return Ok((connection, None));
+            };
+            let Some(slot) = window.wait(weight, self.budget.deadline).await else {
                 let message = "the call timed out behind the client's other calls";
                 return Err(Error::local(self.kind, Code::DeadlineExceeded, message));
             };
             let is_healthy = endpoint.may_lead()
                 && endpoints.regions.allows(&endpoint.address)
                 && !endpoint.batcher.has_lost_stream();
-            if is_healthy || self.failed_at.is_some() {
+            if is_healthy || std::mem::replace(&mut has_moved, true) {
                 return Ok((endpoint.connection().unwrap_or(connection), Some(slot)));
             }
             drop(slot);
@@ -222,7 +239,7 @@ where
         endpoints,
         replica,
         kind.into(),
-        false,
+        Sharing::Connection,
         attempt,
     )
 }
@@ -234,13 +251,14 @@ pub(crate) async fn run_attempts<T, F>(
     endpoints: &Endpoints,
     replica: Option<Arc<Endpoint>>,
     resend: Resend,
-    is_batchable: bool,
+    sharing: Sharing,
     mut attempt: impl FnMut(Connection, Duration, bool, StartDeadline) -> F + Send,
 ) -> Result<T, Error>
 where
     F: Future<Output = Result<T, Error>> + Send,
 {
     let mut attempts = Attempts::new(kind, budget);
+    attempts.sharing = sharing;
     if let Resend::AfterDeadline { value_bytes } | Resend::Transaction { value_bytes } = resend {
         attempts.value_bytes = value_bytes;
     }
@@ -267,16 +285,17 @@ where
             (connection, _) => connection,
         };
         let admitted = match connection {
-            Ok(connection) if is_batchable && attempts.made == 1 => {
-                match connection.endpoint.batcher.window.try_enter() {
-                    None => Box::pin(attempts.wait_for_slot(endpoints, connection)).await,
-                    slot => Ok((connection, slot)),
-                }
-            }
-            connection => connection.map(|connection| (connection, None)),
+            Ok(connection) => match attempts
+                .window(&connection.endpoint)
+                .map(|(window, weight)| window.try_enter(weight))
+            {
+                Some(None) => Box::pin(attempts.wait_for_slot(endpoints, connection)).await,
+                slot => Ok((connection, slot.flatten())),
+            },
+            Err(error) => Err(error),
         };
         let result = match admitted {
-            Ok((connection, _slot)) => {
+            Ok((connection, slot)) => {
                 if matches!(resend, Resend::Crdt { .. }) && !attempts.unknown {
                     origin = Some(Arc::clone(&connection.endpoint));
                 }
@@ -301,6 +320,9 @@ where
                 if let (Some(upload), Ok(_)) = (&upload, &result) {
                     upload.succeeded();
                 }
+                if let (Some(slot), Ok(_)) = (slot, &result) {
+                    slot.succeeded();
+                }
                 result.inspect(|_| flight.succeeded())
             }
             Err(error) => Err(error),
@@ -323,7 +345,7 @@ pub(crate) async fn on_key<T, F>(
     key: &proto::Key,
     budget: Budget,
     resend: Resend,
-    is_batchable: bool,
+    sharing: Sharing,
     mut send: impl FnMut(Attempt, bool) -> F + Send,
 ) -> Result<T, Error>
 where
@@ -331,7 +353,11 @@ where
 {
     let trace = client.inner.trace();
     let mut replica = client.replica_for(key, budget, Route::Call(kind)).await;
-    let mut may_batch = is_batchable && client.inner.batching;
+    let sharing = match sharing {
+        Sharing::Stream if !client.inner.batching => Sharing::Connection,
+        other => other,
+    };
+    let mut may_batch = sharing == Sharing::Stream;
     let endpoints = &client.inner.endpoints();
     if replica.is_none() && endpoints.are_busy() {
         replica = endpoints.next_listed();
@@ -342,7 +368,7 @@ where
         endpoints,
         replica,
         resend,
-        may_batch,
+        sharing,
         |connection, _, unknown, start| {
             let attempt = Attempt {
                 connection: connection.clone(),
@@ -362,6 +388,31 @@ where
         },
     )
     .await
+}
+
+/// Runs a unary RPC with retries, on any endpoint. `prepare` returns the request and the function that sends it. It
+/// receives whether an earlier attempt may have been applied.
+pub(crate) async fn unary<Q, T, S, F>(
+    client: &Client,
+    kind: Kind,
+    prepare: impl Fn(Transport, bool) -> (Q, S) + Send + Sync,
+) -> Result<T, Error>
+where
+    S: FnOnce(tonic::Request<Q>) -> F,
+    F: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send,
+{
+    let (inner, trace) = (&client.inner, client.inner.trace());
+    let attempt = |connection: Connection, remaining, unknown| {
+        let (request, send) = prepare(connection.transport.clone(), unknown);
+        let mut request = trace.request(request);
+        request.set_timeout(remaining);
+        let call = send(request);
+        async move {
+            let response = call.await.map(tonic::Response::into_inner);
+            response.map_err(|status| failure(kind, &connection, status))
+        }
+    };
+    run(kind, inner.budget(), &inner.endpoints(), None, attempt).await
 }
 
 /// Waits for one unary call until `deadline`.

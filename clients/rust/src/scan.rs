@@ -17,19 +17,19 @@ use crate::proto::scan_request::Content;
 use crate::proto::{ScanRequest, ScanResponse};
 use crate::resumed::{Items, Resumable};
 use crate::trace::Trace;
-use crate::{Client, Error, GetResult, ReadOptions, proto, request};
+use crate::{Client, Error, GetResult, ReadOptions, listing, proto, request};
 
 /// A key and its state.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Entry {
-    /// The key's name. To use it with `get`, `delete` or another method, pass the same bucket or group that you scanned
-    /// or watched.
+    /// The key's name. To use it with `get`, `delete` or another method, pass `bucket/group` if it has a group.
     pub key: Bytes,
+    /// The key's group, if it has one.
+    pub group: Option<String>,
     /// The key's state.
     pub state: KeyState,
-    /// True if a watch is redelivering this state because the watch switched replicas. You may already have seen newer
-    /// states of the key.
+    /// True if a watch has switched replicas, so you may already have seen this state or a concurrent one.
     pub replayed: bool,
 }
 
@@ -59,14 +59,16 @@ pub struct ScanProgress {
 #[must_use = "a scan does nothing until its results are polled"]
 pub struct Scan {
     client: Client,
-    request: ScanRequest,
+    pub(crate) request: ScanRequest,
     inherited: Inherited,
+    /// True if the results have no room for the group of a key.
+    rejects_groups: bool,
 }
 
 impl Client {
-    /// Lists the keys of a bucket, a group or a range, returning each key once. Keys in a group come in byte order, and
-    /// other keys are unordered. A scan is not a snapshot, so it may or may not include concurrent writes. A
-    /// scan of a bucket excludes the keys in its groups.
+    /// Lists the keys of a bucket, a group or a range, in byte order. A scan is not a snapshot, so it may or may not
+    /// include concurrent writes. Without a prefix or a bound, a scan of a bucket returns the ungrouped keys, and then
+    /// those of each group.
     ///
     /// If a node fails, the scan resumes on another node. It fails if it can't resume within
     /// [`ClientBuilder::timeout`](crate::ClientBuilder::timeout).
@@ -92,6 +94,7 @@ impl Client {
             client: self.clone(),
             request,
             inherited: Inherited::ALL,
+            rejects_groups: false,
         }
     }
 }
@@ -115,13 +118,19 @@ impl Scan {
         self
     }
 
+    /// Leaves out the keys in a bucket's groups, as any prefix or bound does.
+    pub fn ungrouped(mut self) -> Self {
+        self.range().group.get_or_insert_default();
+        self
+    }
+
     /// Stops after this many keys. The default, 0, means no limit.
     pub fn limit(mut self, keys: u64) -> Self {
         self.request.limit = keys;
         self
     }
 
-    /// Returns keys in descending order. This works only in a group, because other keys are unordered.
+    /// Returns keys in descending order.
     pub fn reverse(mut self) -> Self {
         self.request.reverse = true;
         self
@@ -140,22 +149,36 @@ impl Scan {
         self
     }
 
-    /// Returns a stream of the keys.
+    /// Returns a stream of the keys. A scan of a whole bucket fails when it meets a grouped key, so use
+    /// [`rows`](Self::rows) or [`ungrouped`](Self::ungrouped) if the bucket has groups.
     pub fn keys(self) -> ScanResults<Bytes> {
-        self.results(Content::Keys, |message| {
-            let rows = take(&mut message.rows).into_iter();
-            rows.map(|row| (request::own_name(row.key), row.resume_token))
-                .collect()
+        self.rejecting_groups().results(Content::Keys, |message| {
+            Self::split(message, |row| request::own_name(row.key))
         })
     }
 
     /// Returns a stream of the keys and their states.
     pub fn entries(self) -> ScanResults<Entry> {
         self.results(Content::Versions, |message| {
-            let rows = take(&mut message.rows).into_iter();
-            rows.map(|row| (Entry::of(row.key, row.result), row.resume_token))
-                .collect()
+            Self::split(message, |row| Entry::of(row.key, row.result))
         })
+    }
+
+    pub(crate) fn rejecting_groups(mut self) -> Self {
+        self.rejects_groups = true;
+        self
+    }
+
+    pub(crate) fn split<T>(
+        message: &mut ScanResponse,
+        item: fn(proto::ScanRow) -> T,
+    ) -> Vec<Resumed<T>> {
+        let rows = take(&mut message.rows).into_iter();
+        rows.map(|mut row| {
+            let token = row.resume_token.take();
+            (item(row), token)
+        })
+        .collect()
     }
 
     /// Returns the number of keys.
@@ -168,10 +191,10 @@ impl Scan {
         Ok(nothing.progress().keys)
     }
 
-    fn results<T>(
+    pub(crate) fn results<T>(
         mut self,
         content: Content,
-        split: fn(&mut ScanResponse) -> Vec<Row<T>>,
+        split: fn(&mut ScanResponse) -> Vec<Resumed<T>>,
     ) -> ScanResults<T> {
         self.request.set_content(content);
         ScanResults {
@@ -209,6 +232,14 @@ impl Resumable for Scan {
             .into_inner())
     }
 
+    async fn check(&self, message: &ScanResponse) -> Result<(), Error> {
+        if let Some(range) = self.request.range.as_ref().filter(|_| self.rejects_groups) {
+            let keys = message.rows.iter().map(|row| row.key.as_ref()).collect();
+            listing::reject_groups(&self.client, range, keys).await?;
+        }
+        listing::check_folders(&self.request, &message.rows)
+    }
+
     fn advance(&mut self, message: &ScanResponse) -> bool {
         let rows = message.rows.len() as u64;
         let request = &mut self.request;
@@ -225,12 +256,12 @@ impl Resumable for Scan {
 }
 
 /// A result, and the token that resumes the scan after it.
-type Row<T> = (T, Option<Bytes>);
+type Resumed<T> = (T, Option<Bytes>);
 
 /// A [`Stream`] of scan results. It reads only while it is polled, and dropping it ends the scan.
 #[must_use = "a scan does nothing until its results are polled"]
 pub struct ScanResults<T> {
-    items: Items<ScanResponse, Row<T>>,
+    items: Items<ScanResponse, Resumed<T>>,
     /// The token of the latest result, until the stream is polled again.
     row_token: Option<Bytes>,
     begun_at: Bytes,

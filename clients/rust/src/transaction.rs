@@ -12,6 +12,7 @@ use crate::error::{Error, Kind};
 use crate::lease::Lease;
 use crate::operation::wire_duration;
 use crate::proto::{self, check::Test, mutation::Op, put_request};
+use crate::request::Sharing;
 use crate::start_deadline::Resend;
 use crate::{
     Bucket, Client, Condition, Entry, GetResult, KeyState, Lock, RequestId, Value, request, retry,
@@ -49,6 +50,20 @@ pub struct TransactionResult {
     pub revisions: Vec<u64>,
     /// True if this is the outcome of an earlier attempt with the same request ID.
     pub replayed: bool,
+    /// The new count of each counter that the transaction changed, in order. It leaves out the keys that you may not read.
+    pub counts: Vec<NewCount>,
+}
+
+/// The count of one counter after a transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NewCount {
+    /// The counter's key.
+    pub key: bytes::Bytes,
+    /// The counter's field in a map. It is empty for the key's top-level value.
+    pub path: Vec<String>,
+    /// The count.
+    pub count: i64,
 }
 
 /// The value of a key at the time of a read.
@@ -107,7 +122,7 @@ impl Client {
             endpoints,
             None,
             Resend::AtOnce,
-            false,
+            Sharing::Connection,
             attempt,
         );
         let results = read.await?.results;
@@ -147,7 +162,7 @@ impl Client {
             key,
             self.inner.budget(),
             resend,
-            true,
+            Sharing::Stream,
             send,
         )
         .await
@@ -359,7 +374,23 @@ impl<B> Transaction<B> {
         let is_resent = self.id.is_some() && !request.mutations.is_empty();
         let response =
             response.map_err(|error| error.of(Some(id)).after_earlier_call(is_resent))?;
+        let counts = response.counts.into_iter().filter_map(|count| {
+            let Op::Update(update) = request
+                .mutations
+                .get(count.mutation as usize)?
+                .op
+                .as_ref()?
+            else {
+                return None;
+            };
+            Some(NewCount {
+                key: request::own_name(update.key.clone()),
+                path: count.path,
+                count: count.value,
+            })
+        });
         Ok(TransactionResult {
+            counts: counts.collect(),
             applied: response.applied,
             failed_check: response.failed_check.map(|index| index as usize),
             revisions: response.revisions,

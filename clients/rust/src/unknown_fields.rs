@@ -24,7 +24,7 @@ pub(crate) fn keep<T: 'static>(
     stored: &[&Value],
 ) -> Result<Value, CodecError> {
     let round_trip = |value: &Value| codec.encode(&codec.decode(value)?);
-    let mut lossy = Vec::new();
+    let (mut lossy, mut siblings) = (Vec::new(), Vec::new());
     for &value in stored.iter().rev() {
         let base = round_trip(value)?;
         if stored.len() > 1 && Json::of(&base)? == Json::of(&result)? {
@@ -32,15 +32,26 @@ pub(crate) fn keep<T: 'static>(
             result.data = value.data.clone();
             return Ok(result);
         }
+        if stored.len() > 1 {
+            siblings.extend([Json::of(value)?, Json::of(&base)?]);
+        }
         if base.data != value.data {
             lossy.push((Json::of(value)?, Json::of(&base)?));
         }
     }
+    let mut known_items = BTreeSet::new();
+    for sibling in &siblings {
+        sibling.collect_items(&mut known_items);
+    }
     for (stored, base) in &lossy {
         let read = |value: &Value| Json::of(&round_trip(value)?).map(Json::sorted);
         let changed = Json::of(&result)?;
-        let attempt = |keeps: Filter<'_>| -> Result<Value, CodecError> {
-            let merged = merge(stored, base, &changed, keeps);
+        let attempt = |keeps: &mut dyn FnMut(&str) -> bool| -> Result<Value, CodecError> {
+            let merged = Merge {
+                keeps,
+                known_items: &known_items,
+            }
+            .values(stored, base, &changed)?;
             if merged == changed {
                 return Ok(result.clone());
             }
@@ -65,8 +76,8 @@ pub(crate) fn keep<T: 'static>(
     Ok(result)
 }
 
-/// Decides whether to keep a stored field that the base lacks.
-type Filter<'a> = &'a mut dyn FnMut(&str) -> bool;
+const AMBIGUOUS: &str = "an array item has content that the type doesn't know, and the client can't tell whether it was \
+    edited or removed: edit items in place, and add or remove items in a separate update";
 
 /// Unlike `serde_json::Value`, this tree keeps the digits of every number.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -101,6 +112,19 @@ impl Json {
         }
     }
 
+    fn collect_items<'a>(&'a self, all: &mut BTreeSet<&'a Self>) {
+        match self {
+            Self::Object(fields) => fields.values().for_each(|field| field.collect_items(all)),
+            Self::Array(items) => {
+                all.extend(items);
+                for item in items {
+                    item.collect_items(all);
+                }
+            }
+            Self::Text(_) => {}
+        }
+    }
+
     /// Sorts every array, because a `HashSet` has a different order each time that it is decoded.
     fn sorted(self) -> Self {
         match self {
@@ -132,49 +156,110 @@ impl Serialize for Json {
     }
 }
 
-fn merge(stored: &Json, base: &Json, result: &Json, keeps: Filter<'_>) -> Json {
-    match (stored, base, result) {
-        (Json::Object(stored), Json::Object(base), Json::Object(result)) => {
-            let mut merged = result.clone();
-            for (name, value) in stored {
-                let value = match (base.get(name), result.get(name)) {
-                    (Some(before), Some(after)) => merge(value, before, after, keeps),
-                    (None, None) if keeps(name) => value.clone(),
-                    _ => continue,
-                };
-                merged.insert(name.clone(), value);
-            }
-            Json::Object(merged)
-        }
-        _ if base == result => stored.clone(),
-        // The type only reordered the items, so it dropped nothing.
-        _ if stored.clone().sorted() == base.clone().sorted() => result.clone(),
-        (Json::Array(stored), Json::Array(base), Json::Array(result))
-            if stored.len() == base.len() =>
-        {
-            merge_arrays(stored, base, result)
-        }
-        _ => result.clone(),
-    }
+struct Merge<'a> {
+    /// Decides whether to keep a stored field that the base lacks.
+    keeps: &'a mut dyn FnMut(&str) -> bool,
+    /// The array items of all siblings. Such an item in a resolver's result isn't an edit of another one.
+    known_items: &'a BTreeSet<&'a Json>,
 }
 
-/// Restores the items that the caller didn't change. Items have no identity, so an edited item counts as a new one.
-fn merge_arrays(stored: &[Json], base: &[Json], result: &[Json]) -> Json {
-    let mut unmatched = BTreeMap::<_, VecDeque<_>>::new();
-    for (index, item) in result.iter().enumerate() {
-        unmatched.entry(item).or_default().push_back(index);
+impl Merge<'_> {
+    fn values(&mut self, stored: &Json, base: &Json, result: &Json) -> Result<Json, CodecError> {
+        Ok(match (stored, base, result) {
+            (Json::Object(stored), Json::Object(base), Json::Object(result)) => {
+                let mut merged = result.clone();
+                for (name, value) in stored {
+                    let value = match (base.get(name), result.get(name)) {
+                        (Some(before), Some(after)) => self.values(value, before, after)?,
+                        (None, None) if (self.keeps)(name) => value.clone(),
+                        _ => continue,
+                    };
+                    merged.insert(name.clone(), value);
+                }
+                Json::Object(merged)
+            }
+            _ if base == result => stored.clone(),
+            // The type only reordered the items, so it dropped nothing.
+            _ if stored.clone().sorted() == base.clone().sorted() => result.clone(),
+            (Json::Array(stored), Json::Array(base), Json::Array(result)) => {
+                Json::Array(self.arrays(stored, base, result)?)
+            }
+            _ => result.clone(),
+        })
     }
-    let mut merged = result.to_vec();
-    for (item, before) in stored.iter().zip(aligned(stored, base)) {
-        // The item may have been restored from another sibling.
-        let place = [before, item]
-            .iter()
-            .find_map(|key| unmatched.get_mut(key)?.pop_front());
-        if let Some(place) = place.filter(|_| loses_data(item, Some(before))) {
-            merged[place] = item.clone();
+
+    /// Items have no identity. An unchanged item is found by its content, and an edited one by its index.
+    fn arrays(
+        &mut self,
+        stored: &[Json],
+        base: &[Json],
+        result: &[Json],
+    ) -> Result<Vec<Json>, CodecError> {
+        if stored.len() != base.len() {
+            // A set merges the items that the type can't tell apart.
+            let kept = BTreeSet::from_iter(base);
+            if stored.iter().all(|item| kept.contains(item)) {
+                return Ok(result.to_vec());
+            }
+            return Err(
+                "the type can't keep all items of a stored array: replace it with put".into(),
+            );
         }
+        let read = aligned(stored, base);
+        let mut merged = result.to_vec();
+        let stays = |at: &usize| base.len() == result.len() && *read[*at] == result[*at];
+        let mut unmatched = BTreeMap::<_, VecDeque<_>>::new();
+        for at in (0..result.len()).filter(|at| !stays(at)) {
+            unmatched.entry(&result[at]).or_default().push_back(at);
+        }
+        let (mut missing, mut matched) = (Vec::new(), BTreeMap::<_, BTreeSet<_>>::new());
+        for (at, item) in stored.iter().enumerate() {
+            // The item may have been restored from another sibling.
+            let moved = || {
+                [read[at], item]
+                    .iter()
+                    .find_map(|key| unmatched.get_mut(key)?.pop_front())
+            };
+            match Some(at).filter(stays).or_else(moved) {
+                Some(place) => {
+                    merged[place] = item.clone();
+                    matched.entry(read[at]).or_default().insert(item);
+                }
+                None => missing.push(at),
+            }
+        }
+        let new = unmatched.into_values().flatten();
+        let mut new: BTreeSet<_> = new
+            .filter(|&at| !self.known_items.contains(&result[at]))
+            .collect();
+        // The indexes of a set mean nothing.
+        let has_indexes = base.len() == result.len() && read.iter().copied().eq(base);
+        let mut removed = Vec::new();
+        for at in missing {
+            if has_indexes && new.remove(&at) {
+                merged[at] = self.values(&stored[at], read[at], &result[at])?;
+            } else {
+                removed.push(at);
+            }
+        }
+        let is_ambiguous = |at: usize| {
+            let is_lossy = |item| loses_data(item, Some(read[at]));
+            // The caller may have removed another item that looks the same to the type.
+            let twins = matched
+                .get(read[at])
+                .filter(|_| self.known_items.is_empty());
+            let mut twins = twins
+                .into_iter()
+                .flatten()
+                .filter(|twin| ***twin != stored[at]);
+            (is_lossy(&stored[at]) && !new.is_empty())
+                || twins.any(|twin| is_lossy(twin) || is_lossy(&stored[at]))
+        };
+        if removed.into_iter().any(is_ambiguous) {
+            return Err(AMBIGUOUS.into());
+        }
+        Ok(merged)
     }
-    Json::Array(merged)
 }
 
 /// Returns the items of the base in their stored order, which a set doesn't keep.
@@ -233,21 +318,26 @@ fn leaves(value: &Json) -> BTreeSet<String> {
     }
 }
 
-/// Returns true if the base lacks or has rounded a stored field.
+/// Returns true if the base lacks, has replaced or has rounded a part of the stored value.
 fn loses_data(stored: &Json, base: Option<&Json>) -> bool {
     match (stored, base) {
         (Json::Object(stored), Some(Json::Object(base))) => stored
             .iter()
             .any(|(name, value)| loses_data(value, base.get(name))),
-        (Json::Array(stored), Some(Json::Array(base))) => stored
-            .iter()
-            .enumerate()
-            .any(|(at, item)| loses_data(item, base.get(at))),
-        (Json::Text(stored), Some(Json::Text(base))) => {
-            let is_long_number = stored.len() > FLOAT_DIGITS && !stored.starts_with('"');
-            is_long_number && stored != base
+        (Json::Array(stored), Some(Json::Array(base))) => {
+            let mut pairs = stored.iter().zip(aligned(stored, base));
+            stored.len() != base.len() || pairs.any(|(item, read)| loses_data(item, Some(read)))
         }
-        _ => base.is_none(),
+        (Json::Text(stored), Some(Json::Text(base))) if stored.starts_with('"') => {
+            // An enum reads an unknown value as its `#[serde(other)]` variant.
+            let text = |json| serde_json::from_str::<String>(json).ok();
+            text(stored) != text(base)
+        }
+        (Json::Text(stored), Some(Json::Text(base))) => {
+            stored.len() > FLOAT_DIGITS && stored != base
+        }
+        (Json::Text(stored), None) => stored != "null",
+        _ => true,
     }
 }
 
@@ -264,14 +354,66 @@ mod tests {
         id: u8,
     }
 
+    #[derive(serde::Serialize, serde::Deserialize)]
+    enum Color {
+        Red,
+        #[serde(other)]
+        Other,
+    }
+
+    fn updated<T: serde::Serialize + serde::de::DeserializeOwned + 'static>(
+        stored: &str,
+        change: impl FnOnce(&mut T),
+    ) -> Option<String> {
+        let mut value = serde_json::from_str(stored).unwrap();
+        change(&mut value);
+        let changed = Value::from(serde_json::to_vec(&value).unwrap());
+        let kept = keep::<T>(&crate::codec::JsonCodec, changed, &[&stored.into()]).ok()?;
+        Some(String::from_utf8(kept.data.to_vec()).unwrap())
+    }
+
     #[test]
     fn keeps_the_unknown_fields_of_a_sets_items() {
-        let item = |id: u8| json!({ "id": id, "extra": id });
-        let encoded = |items: Vec<_>| Value::from(serde_json::to_vec(&items).unwrap());
-        let stored = encoded((0..20).map(item).collect());
-        let changed = encoded((10..21).map(|id| json!({ "id": id })).collect());
-        let kept = keep::<HashSet<Item>>(&crate::codec::JsonCodec, changed, &[&stored]).unwrap();
-        let wanted = encoded((10..20).map(item).chain([json!({ "id": 20 })]).collect());
-        assert_eq!(kept.data, wanted.data);
+        let stored: serde_json::Value =
+            (0..20).map(|id| json!({ "id": id, "extra": id })).collect();
+        let kept = updated(&stored.to_string(), |set: &mut HashSet<Item>| {
+            set.retain(|item| item.id >= 10)
+        });
+        let mut kept: Vec<serde_json::Value> = serde_json::from_str(&kept.unwrap()).unwrap();
+        kept.sort_by_key(|item| item["id"].as_u64());
+        assert_eq!(kept, stored.as_array().unwrap()[10..]);
+    }
+
+    #[test]
+    fn keeps_the_unknown_fields_of_an_item_or_fails() {
+        let edit = |change: fn(&mut Vec<Item>)| updated(r#"[{"id":1,"x":1},{"id":2}]"#, change);
+        assert_eq!(
+            edit(|all| all[0].id = 3).unwrap(),
+            r#"[{"id":3,"x":1},{"id":2}]"#
+        );
+        assert_eq!(
+            edit(|all| all.reverse()).unwrap(),
+            r#"[{"id":2},{"id":1,"x":1}]"#
+        );
+        assert_eq!(edit(|all| _ = all.remove(0)).unwrap(), r#"[{"id":2}]"#);
+        assert_eq!(
+            edit(|all| *all = vec![Item { id: 2 }, Item { id: 3 }]),
+            None
+        );
+        assert_eq!(edit(|all| *all = vec![Item { id: 3 }]), None);
+    }
+
+    #[test]
+    fn keeps_unknown_enum_values_or_fails() {
+        let edit = |change: fn(&mut Vec<Color>)| updated(r#"["Blue","Green"]"#, change);
+        assert_eq!(
+            edit(|all| all.insert(0, Color::Red)).unwrap(),
+            r#"["Red","Blue","Green"]"#
+        );
+        assert_eq!(
+            edit(|all| all[0] = Color::Red).unwrap(),
+            r#"["Red","Green"]"#
+        );
+        assert_eq!(edit(|all| _ = all.remove(0)), None);
     }
 }

@@ -118,6 +118,7 @@ impl<'a> Updater<'a> {
         let mut races = Races::until(self.budget.deadline);
         loop {
             races.begin_round();
+            let read_at = SystemTime::now();
             let found = Box::pin(self.read(seen.as_ref())).await?;
             let versions = match &found {
                 GetResult::Conflict(conflict) => conflict.versions.clone(),
@@ -137,9 +138,31 @@ impl<'a> Updater<'a> {
                 Change::Put(value) => Some(value),
                 Change::Delete => None,
             };
+            let kept_until = match expiry {
+                Some(put_request::Expiry::ExpireTime(time)) if value.is_some() => {
+                    SystemTime::try_from(time).ok()
+                }
+                _ => None,
+            };
+            // If the time had passed before the read, the client's clock is ahead of the cluster's.
+            if kept_until.is_some_and(|time| read_at < time && time <= SystemTime::now()) {
+                continue;
+            }
             let options = self.write.clone();
             match Box::pin(self.write(value.clone(), &current.context, expiry, options)).await {
                 Ok(written) => {
+                    if kept_until.is_some_and(|time| time <= SystemTime::now()) {
+                        let found = Box::pin(self.read(Some(&written.context))).await;
+                        let found = found.map_err(|error| {
+                            let message =
+                                format!("its value may have expired: {}", error.message());
+                            error.with_message(message).after_write()
+                        })?;
+                        if matches!(found, GetResult::Absent(_)) {
+                            self.write = self.write.clone().without_request_id();
+                            continue;
+                        }
+                    }
                     // A merge never restarts the bucket's TTL.
                     self.keep_expiry = true;
                     return Box::pin(self.resolve_siblings(value, written, races)).await;
@@ -302,7 +325,7 @@ impl<'a> Updater<'a> {
             // This write needs a new request ID, because the first write used the caller's ID.
             let options = self.write.clone().without_request_id();
             let value = updated.value.clone();
-            match self.write(value, &updated.context, expiry, options).await {
+            match Box::pin(self.write(value, &updated.context, expiry, options)).await {
                 Ok(written) => {
                     ours = written.dot;
                     updated.context = written.context;

@@ -16,7 +16,7 @@ use crate::proto::watch_service_client::WatchServiceClient;
 use crate::proto::{WatchRequest, WatchResponse};
 use crate::resumed::{Items, Resumable};
 use crate::trace::Trace;
-use crate::{Client, Entry, Error, proto, request};
+use crate::{Client, Entry, Error, listing, proto, request};
 
 /// An event from a watch.
 #[derive(Clone, Debug, PartialEq)]
@@ -42,13 +42,17 @@ pub struct Watch {
     client: Client,
     bucket: String,
     request: WatchRequest,
+    has_started: bool,
+    /// True if the events have no room for the group of a key.
+    rejects_groups: bool,
 }
 
 impl Client {
     /// Streams the changes that any client makes to a key, a range, a group or a bucket.
     ///
-    /// If a node fails, the watch resumes on another node. It fails if it can't resume within
-    /// [`ClientBuilder::timeout`](crate::ClientBuilder::timeout).
+    /// The watch fails if no node accepts it within [`ClientBuilder::timeout`](crate::ClientBuilder::timeout). Once it
+    /// has started, it reconnects until you drop it, and only an error that a read wouldn't retry ends it. See
+    /// [`WatchEvents::on_connection_change`].
     ///
     /// ```no_run
     /// # async fn example(client: kindred_client::Client) -> Result<(), kindred_client::Error> {
@@ -70,6 +74,8 @@ impl Client {
             client: self.clone(),
             bucket: bucket.into(),
             request: WatchRequest::default(),
+            has_started: false,
+            rejects_groups: false,
         };
         watch.prefix("")
     }
@@ -101,6 +107,11 @@ impl Watch {
         self.range(|range| range.end = end)
     }
 
+    /// Leaves out the keys in a bucket's groups, as any prefix or bound does.
+    pub fn ungrouped(self) -> Self {
+        self.range(|range| _ = range.group.get_or_insert_default())
+    }
+
     /// Delivers the current state of the keys first, and again after every gap.
     pub fn include_current(mut self) -> Self {
         self.request.include_current = true;
@@ -108,7 +119,7 @@ impl Watch {
     }
 
     /// Reports a key as absent as soon as it or its lease expires. This implies
-    /// [`include_current`](Self::include_current), and the watch reports a gap whenever it reconnects.
+    /// [`include_current`](Self::include_current), and the watch can report a gap when it reconnects.
     pub fn report_expiry(mut self) -> Self {
         self.request.report_expiry = Some(true);
         self.include_current()
@@ -137,8 +148,25 @@ impl Watch {
     pub fn events(self) -> WatchEvents {
         WatchEvents {
             begun_at: self.request.resume_token.clone(),
-            items: Items::of(self.client, self.request, split),
+            items: self.items(split),
         }
+    }
+
+    pub(crate) fn items<T>(
+        self,
+        split: fn(&mut WatchResponse) -> Vec<T>,
+    ) -> Items<WatchResponse, T> {
+        Items::of(self.client.clone(), self, split)
+    }
+
+    pub(crate) fn rejecting_groups(mut self) -> Self {
+        self.rejects_groups = true;
+        self
+    }
+
+    /// Makes the watch wait for a node without a time limit, because it replaces one that has started.
+    pub(crate) fn mark_started(&mut self) {
+        self.has_started = true;
     }
 
     fn range(mut self, change: impl FnOnce(&mut proto::KeyRange)) -> Self {
@@ -173,7 +201,7 @@ fn split(message: &mut WatchResponse) -> Vec<WatchEvent> {
         .collect()
 }
 
-impl Resumable for WatchRequest {
+impl Resumable for Watch {
     type Message = WatchResponse;
 
     // Clients with one watch each must not all use the same node.
@@ -182,7 +210,23 @@ impl Resumable for WatchRequest {
     // A node sends a heartbeat every 10 seconds.
     const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-    const IS_WATCH: bool = true;
+    fn watched_bucket(&self) -> Option<&str> {
+        Some(&self.bucket)
+    }
+
+    fn is_lasting(&self) -> bool {
+        self.has_started
+    }
+
+    async fn check(&self, message: &WatchResponse) -> Result<(), Error> {
+        match &self.request.target {
+            Some(Target::Range(range)) if self.rejects_groups => {
+                let keys = message.changes.iter().map(|change| change.key.as_ref());
+                listing::reject_groups(&self.client, range, keys.collect()).await
+            }
+            _ => Ok(()),
+        }
+    }
 
     async fn open(
         &self,
@@ -191,11 +235,15 @@ impl Resumable for WatchRequest {
     ) -> Result<Streaming<WatchResponse>, Status> {
         let mut stub =
             WatchServiceClient::new(transport).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        Ok(stub.watch(trace.request(self.clone())).await?.into_inner())
+        Ok(stub
+            .watch(trace.request(self.request.clone()))
+            .await?
+            .into_inner())
     }
 
     fn advance(&mut self, message: &WatchResponse) -> bool {
-        self.resume_token = message.resume_token.clone();
+        self.request.resume_token = message.resume_token.clone();
+        self.mark_started();
         true
     }
 }
@@ -211,6 +259,22 @@ impl WatchEvents {
     /// Returns the next event. Returns `None` only after an error.
     pub async fn next(&mut self) -> Option<Result<WatchEvent, Error>> {
         poll_fn(|task| Pin::new(&mut *self).poll_next(task)).await
+    }
+
+    /// Sets a function that receives the error when the watch loses its node, and `None` when it has one again. The
+    /// function runs while you wait for an event, and must not block.
+    pub fn on_connection_change(
+        self,
+        listener: impl Fn(Option<&Error>) + Send + Sync + 'static,
+    ) -> Self {
+        self.items.link().set_listener(listener);
+        self
+    }
+
+    /// Returns when the watch lost its node, or `None` if it is connected. It changes only while you wait for an event.
+    #[must_use]
+    pub fn disconnected_since(&self) -> Option<SystemTime> {
+        self.items.link().disconnected_since()
     }
 
     /// Returns a token for [`Watch::resume`] that works on any node.

@@ -368,7 +368,7 @@ async fn streams_are_limited_in_bytes_and_calls() {
 fn fill_window(client: &Client, node: &Node) -> (CallWindow, Vec<Slot>) {
     let endpoint = client.inner.endpoints().at(&node.address, None).unwrap();
     let window = endpoint.batcher.window.clone();
-    let slots = std::iter::from_fn(|| window.try_enter()).collect();
+    let slots = std::iter::from_fn(|| window.try_enter(1)).collect();
     (window, slots)
 }
 
@@ -502,4 +502,3 @@ async fn a_call_finishes_after_the_client_is_dropped() {
     put.await.unwrap();
     assert_eq!(batched_and_unary(&node, "key"), (1, 0));
 }
-

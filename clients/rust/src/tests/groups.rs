@@ -19,10 +19,7 @@ fn text_after_the_first_slash_is_the_group() {
         assert_eq!((plain.bucket.as_str(), plain.group), (name, None));
         assert_eq!(plain.key, "k");
         let range = key_range(name.to_owned());
-        assert_eq!(
-            (range.bucket.as_str(), range.group),
-            (name, Some(Bytes::new()))
-        );
+        assert_eq!((range.bucket.as_str(), range.group), (name, None));
     }
     assert_eq!(key_range("b/g".to_owned()).group, Some("g".into()));
     assert_eq!(own_name(Some(key("b/g", "k"))), "k");

@@ -118,7 +118,11 @@ async fn a_busy_client_rotates_endpoints_in_runs() {
         } else {
             connect(&nodes, |builder| builder.direct_routing(false)).await
         };
-        let endpoint = client.inner.endpoints().at(&nodes[0].address, None).unwrap();
+        let endpoint = client
+            .inner
+            .endpoints()
+            .at(&nodes[0].address, None)
+            .unwrap();
         let held: Vec<_> = (1..CALLS_MIN).map(|_| endpoint.batcher.enter()).collect();
         let runs = expected.iter().sum();
         let mut reached = [0; 4];

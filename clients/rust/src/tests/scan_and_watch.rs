@@ -364,3 +364,41 @@ async fn dropped_streams_leave_nothing_behind() {
         .await
         .unwrap();
 }
+
+#[tokio::test]
+async fn a_mirror_reloads_instead_of_applying_a_replayed_state() {
+    let node = silent().await;
+    let message = |data, replayed| {
+        let OpResult::Get(state) = found(data) else {
+            unreachable!()
+        };
+        Ok(WatchResponse {
+            changes: vec![proto::KeyChange {
+                key: Some(crate::request::key("b", "a")),
+                state: Some(state),
+                replayed,
+            }],
+            synced: !replayed,
+            resume_token: "token".into(),
+            ..WatchResponse::default()
+        })
+    };
+    let calls = AtomicUsize::new(0);
+    node.watches
+        .set_script(move |_| match calls.fetch_add(1, Ordering::Relaxed) {
+            0 => vec![message("2", false), message("1", true)],
+            _ => vec![message("3", false)],
+        });
+    let mirror = client(&node)
+        .await
+        .bucket::<u8>("b")
+        .mirror("a")
+        .await
+        .unwrap();
+    while mirror.get("a").unwrap().as_deref() != Some(&3) {
+        assert_eq!(mirror.get("a").unwrap().as_deref(), Some(&2));
+        tokio::task::yield_now().await;
+    }
+    assert!(node.watches.requests()[1].resume_token.is_empty());
+    assert_eq!(mirror.stale_since().unwrap(), None);
+}

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64_URL;
 use kindred_client::{
-    Client, Entry, Error, KeyState, Scan, ScanResults, Watch, WatchEvent, WatchEvents,
+    Client, Entry, Error, KeyState, Row, Scan, ScanResults, Watch, WatchEvent, WatchEvents,
 };
 use serde_json::{Value as Json, json};
 use tokio::sync::Mutex as AsyncMutex;
@@ -21,6 +21,8 @@ pub(crate) struct Iterations {
     named: Mutex<HashMap<String, Arc<AsyncMutex<Iteration>>>>,
     /// The watches that stay open until their client closes, by the client's name.
     held: Mutex<HashMap<String, Vec<WatchEvents>>>,
+    /// Whether each watch is connected, as it last reported.
+    connected: Arc<Mutex<HashMap<String, bool>>>,
 }
 
 impl Iterations {
@@ -33,6 +35,18 @@ impl Iterations {
                 let count = scan(&client?, request)?.count().await?;
                 return Ok(json!({ "count": count.to_string() }));
             }
+            "groups" => {
+                let (mut listed, mut groups) =
+                    (client?.groups(text(request, "bucket")), Vec::new());
+                while let Some(group) = listed.next().await {
+                    groups.push(group?);
+                }
+                return Ok(json!({ "groups": groups }));
+            }
+            "connected" => {
+                let connected = self.connected.lock().expect("not poisoned");
+                return Ok(json!({ "connected": connected.get(name) }));
+            }
             "take" => {
                 let found = self.all().get(name).cloned();
                 let missing = || Failure::Unknown(format!("unknown scan or watch {name:?}"));
@@ -40,7 +54,17 @@ impl Iterations {
             }
             "leave" => drop(self.all().remove(name)),
             _ => {
-                let begun = Arc::new(AsyncMutex::new(Iteration::begin(&client?, request)?));
+                let (connected, own) = (Arc::clone(&self.connected), name.to_owned());
+                let report = move |error: Option<&Error>| {
+                    connected
+                        .lock()
+                        .expect("not poisoned")
+                        .insert(own.clone(), error.is_none());
+                };
+                report(None);
+                let begun = Arc::new(AsyncMutex::new(Iteration::begin(
+                    &client?, request, report,
+                )?));
                 self.all().insert(name.to_owned(), begun);
             }
         }
@@ -83,19 +107,29 @@ struct Iteration {
 }
 
 enum Source {
-    Keys(ScanResults<bytes::Bytes>),
+    Keys(ScanResults<Row>),
     Entries(ScanResults<Entry>),
     Events(WatchEvents),
 }
 
 impl Iteration {
-    fn begin(client: &Client, request: &Json) -> Result<Self> {
+    fn begin(
+        client: &Client,
+        request: &Json,
+        report: impl Fn(Option<&Error>) + Send + Sync + 'static,
+    ) -> Result<Self> {
         let source = if text(request, "op") == "watch" {
-            Source::Events(watch(client, request)?.events())
+            Source::Events(
+                watch(client, request)?
+                    .events()
+                    .on_connection_change(report),
+            )
         } else if request["values"] == true {
             Source::Entries(scan(client, request)?.entries())
+        } else if let Some(delimiter) = request["delimiter"].as_str() {
+            Source::Keys(scan(client, request)?.children(delimiter))
         } else {
-            Source::Keys(scan(client, request)?.keys())
+            Source::Keys(scan(client, request)?.rows())
         };
         Ok(Self {
             source,
@@ -128,10 +162,14 @@ impl Iteration {
 
     async fn next(&mut self) -> Option<std::result::Result<Json, Error>> {
         Some(match &mut self.source {
-            Source::Keys(keys) => keys
-                .next()
-                .await?
-                .map(|key| json!({ "key": json::base64(&key) })),
+            Source::Keys(keys) => keys.next().await?.map(|row| {
+                let json = if row.is_folder {
+                    json!({ "folder": true })
+                } else {
+                    json!({})
+                };
+                with_key(json, &row.key, row.group.as_deref())
+            }),
             Source::Entries(entries) => entries.next().await?.map(|entry| entry_json(&entry)),
             Source::Events(events) => events.next().await?.map(|event| match event {
                 WatchEvent::Changed(entry) => {
@@ -154,6 +192,9 @@ fn scan(client: &Client, request: &Json) -> Result<Scan> {
         .end(json::bytes(request, "end")?)
         .limit(request["limit"].as_u64().unwrap_or_default())
         .resume(token(request)?);
+    if request["ungrouped"] == true {
+        scan = scan.ungrouped();
+    }
     if request["reverse"] == true {
         scan = scan.reverse();
     }
@@ -170,6 +211,9 @@ fn watch(client: &Client, request: &Json) -> Result<Watch> {
         .start(json::bytes(request, "start")?)
         .end(json::bytes(request, "end")?)
         .resume(token(request)?);
+    if request["ungrouped"] == true {
+        watch = watch.ungrouped();
+    }
     if request["key"].is_string() {
         watch = watch.key(json::bytes(request, "key")?);
     }
@@ -182,17 +226,24 @@ fn watch(client: &Client, request: &Json) -> Result<Watch> {
     Ok(watch)
 }
 
-fn token(request: &Json) -> Result<Vec<u8>> {
+pub(crate) fn token(request: &Json) -> Result<Vec<u8>> {
     BASE64_URL
         .decode(text(request, "resumeToken"))
         .map_err(|error| Failure::Invalid(format!("resumeToken: {error}")))
 }
 
 fn entry_json(entry: &Entry) -> Json {
-    let mut json = match &entry.state {
+    let json = match &entry.state {
         KeyState::Plain(result) => json::get_json(result),
         KeyState::Merged(_) => json!({ "state": "MERGED" }),
     };
-    json["key"] = json::base64(&entry.key);
+    with_key(json, &entry.key, entry.group.as_deref())
+}
+
+fn with_key(mut json: Json, key: &[u8], group: Option<&str>) -> Json {
+    json["key"] = json::base64(key);
+    if let Some(group) = group {
+        json["group"] = group.into();
+    }
     json
 }

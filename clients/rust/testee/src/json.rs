@@ -251,7 +251,7 @@ fn version_json(value: Option<&Value>, stamp: &Stamp) -> Json {
     json
 }
 
-fn time_json(time: SystemTime) -> Json {
+pub(crate) fn time_json(time: SystemTime) -> Json {
     let since = time.duration_since(SystemTime::UNIX_EPOCH);
     since.unwrap_or_default().as_millis().to_string().into()
 }
@@ -311,13 +311,20 @@ pub(crate) fn get_json(result: &GetResult) -> Json {
 }
 
 pub(crate) fn put_json(result: &PutResult) -> Json {
-    json!({
+    let mut json = json!({
         "context": context_json(&result.context),
         "dot": dot_json(result.dot),
         "versionsHeld": result.versions_held,
         "revision": result.revision.map(|revision| revision.to_string()),
         "report": write_report_json(&result.report),
-    })
+    });
+    if let Some(previous) = result.previous() {
+        json["previous"] = get_json(previous);
+    }
+    if let Some(existed) = result.existed {
+        json["existed"] = existed.into();
+    }
+    json
 }
 
 pub(crate) fn touch_json(result: &TouchResult) -> Json {
@@ -325,6 +332,9 @@ pub(crate) fn touch_json(result: &TouchResult) -> Json {
         "applied": result.is_applied(),
         "context": context_json(&result.context),
     });
+    if let Some(current) = result.current() {
+        json["current"] = get_json(current);
+    }
     if let Some(report) = &result.report {
         json["report"] = write_report_json(report);
     }
@@ -342,6 +352,7 @@ fn error_json(error: &Error) -> Json {
         "message": error.to_string(),
         "reason": reason_name(error.reason()),
         "outcome": match error.outcome() {
+            None if error.is_applied() => "APPLIED",
             None => "NONE",
             Some(Outcome::NotApplied) => "NOT_APPLIED",
             Some(Outcome::Unknown) => "UNKNOWN",

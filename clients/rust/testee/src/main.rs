@@ -3,10 +3,12 @@
 
 mod adding;
 mod connect;
+mod history;
 mod iterations;
 mod json;
 mod linearizable;
 mod merge;
+mod mirrors;
 mod operations;
 mod tls;
 mod transactions;

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use kindred_client::{
-    Client, Delete, Expiry, Get, Lock, Mutation, Pipeline, Placement, Put, Session, Stateless,
-    Target, Touch, Value, WriteOutcome,
+    Client, Delete, Error, Expiry, Get, Lock, Mutation, Outcome, Pipeline, Placement, Put, Session,
+    Stateless, Target, Touch, Value, WriteOutcome,
 };
 use serde_json::{Value as Json, json};
 use tokio::task::JoinSet;
@@ -13,7 +13,8 @@ use tokio::task::JoinSet;
 use crate::adding::Adder;
 use crate::iterations::Iterations;
 use crate::json::{self, Failure, bytes, text};
-use crate::{connect, linearizable, merge, transactions, typed, update};
+use crate::mirrors::Recorded;
+use crate::{connect, history, linearizable, merge, transactions, typed, update};
 
 pub(crate) type Result<T = Json> = std::result::Result<T, Failure>;
 
@@ -25,6 +26,7 @@ pub(crate) struct Testee {
     pipelines: Mutex<HashMap<String, Pipeline>>,
     locks: Mutex<HashMap<String, Arc<Lock>>>,
     adders: Mutex<HashMap<String, Arc<Adder>>>,
+    mirrors: Mutex<HashMap<String, Arc<Recorded>>>,
     iterations: Iterations,
 }
 
@@ -92,12 +94,25 @@ impl Testee {
                 let problem = self.client(request)?.discovery_problem();
                 Ok(json!({ "problem": problem.unwrap_or_default() }))
             }
-            "deletePrefix" => {
-                let (bucket, prefix) = (text(request, "bucket"), bytes(request, "prefix")?);
-                let result = self.client(request)?.delete_prefix(bucket, prefix).await?;
-                Ok(json!({ "deleted": result.deleted, "skipped": result.skipped }))
+            "deletePrefix" | "deleteRange" => delete_range(&self.client(request)?, request).await,
+            "history" => history::history(&self.client(request)?, request).await,
+            "revert" => history::revert(&self.client(request)?, request).await,
+            "revertPrefix" => history::revert_prefix(&self.client(request)?, request).await,
+            "burst" => burst(&self.client(request)?, request).await,
+            "mirror" => {
+                let mirror = Recorded::load(&self.client(request)?, request).await?;
+                name(&self.mirrors, request, "mirror", Arc::new(mirror));
+                Ok(json!({}))
             }
-            op @ ("scan" | "watch" | "count" | "take" | "leave") => {
+            "mirrored" => find(&self.mirrors, request, "mirror")?.read(request),
+            "leave" if request["mirror"].is_string() => {
+                self.mirrors
+                    .lock()
+                    .expect("not poisoned")
+                    .remove(text(request, "mirror"));
+                Ok(json!({}))
+            }
+            op @ ("scan" | "watch" | "count" | "groups" | "connected" | "take" | "leave") => {
                 self.iterations
                     .execute(op, self.client(request), request)
                     .await
@@ -120,6 +135,7 @@ impl Testee {
     fn close(&self, request: &Json) {
         let name = text(request, "client");
         self.clients.lock().expect("not poisoned").remove(name);
+        self.mirrors.lock().expect("not poisoned").clear();
         self.iterations.end(name);
     }
 
@@ -247,6 +263,52 @@ impl Testee {
     }
 }
 
+async fn delete_range(client: &Client, request: &Json) -> Result {
+    let bucket = text(request, "bucket");
+    if request["all"] == true {
+        let deleted = typed::bucket(client, request).delete_all().await?;
+        return Ok(json!({ "deleted": deleted, "skipped": 0 }));
+    }
+    let result = if request["op"] == "deletePrefix" {
+        client
+            .delete_prefix(bucket, bytes(request, "prefix")?)
+            .await?
+    } else {
+        client
+            .delete_range(bucket, bytes(request, "start")?, bytes(request, "end")?)
+            .await?
+    };
+    Ok(json!({ "deleted": result.deleted, "skipped": result.skipped }))
+}
+
+async fn burst(client: &Client, request: &Json) -> Result {
+    let size = request["valueBytes"]
+        .as_u64()
+        .and_then(|size| size.try_into().ok());
+    let value = Value::from(vec![b'x'; size.unwrap_or_default()]);
+    let (prefix, mut puts) = (bytes(request, "prefix")?, JoinSet::new());
+    for number in 0..request["count"].as_u64().unwrap_or_default() {
+        let key = [&prefix, number.to_string().as_bytes()].concat();
+        puts.spawn(
+            client
+                .put(text(request, "bucket"), key, value.clone())
+                .into_future(),
+        );
+    }
+    let results = puts.join_all().await;
+    let count = |outcome| {
+        results
+            .iter()
+            .filter(|one| one.as_ref().err().and_then(Error::outcome) == outcome)
+            .count()
+    };
+    Ok(json!({
+        "succeeded": count(None),
+        "notApplied": count(Some(Outcome::NotApplied)),
+        "unknown": count(Some(Outcome::Unknown)),
+    }))
+}
+
 // ---- Named objects ------------------------------------------------------------------------
 
 fn find<T: Clone>(among: &Mutex<HashMap<String, T>>, request: &Json, kind: &str) -> Result<T> {
@@ -360,7 +422,10 @@ fn put_arguments<T>(mut put: Put<T>, request: &Json) -> Result<Put<T>> {
     Ok(put)
 }
 
-fn delete_arguments<T>(delete: Delete<T>, request: &Json) -> Result<Delete<T>> {
+fn delete_arguments<T>(mut delete: Delete<T>, request: &Json) -> Result<Delete<T>> {
+    if request["purge"] == true {
+        delete = delete.purge();
+    }
     Ok(match &request["write"] {
         Json::Null => delete,
         options => delete.options(json::write_options(options)?),
@@ -375,15 +440,24 @@ async fn finish_get<T: Target>(get: Get<T>, request: &Json) -> Result {
     Ok(json::get_json(&get.await?))
 }
 
-async fn finish_put<T: Target>(put: Put<T>, request: &Json) -> Result {
+async fn finish_put<T: Target>(mut put: Put<T>, request: &Json) -> Result {
+    if request["returnPrevious"] == true {
+        put = put.return_previous();
+    }
     Ok(json::put_json(&put_arguments(put, request)?.await?))
 }
 
-async fn finish_delete<T: Target>(delete: Delete<T>, request: &Json) -> Result {
+async fn finish_delete<T: Target>(mut delete: Delete<T>, request: &Json) -> Result {
+    if request["returnPrevious"] == true {
+        delete = delete.return_previous();
+    }
     Ok(json::put_json(&delete_arguments(delete, request)?.await?))
 }
 
-async fn finish_touch<T: Target>(touch: Touch<T>, request: &Json) -> Result {
+async fn finish_touch<T: Target>(mut touch: Touch<T>, request: &Json) -> Result {
+    if request["returnValue"] == true {
+        touch = touch.return_value();
+    }
     let touch = match &request["write"] {
         Json::Null => touch,
         options => touch.options(json::write_options(options)?),
@@ -432,10 +506,7 @@ pub(crate) fn only_field(json: &Json) -> (&str, &Json) {
         .map_or(("", &Json::Null), |(name, value)| (name.as_str(), value))
 }
 
-fn items_json<T>(
-    items: Vec<std::result::Result<T, kindred_client::Error>>,
-    to_json: fn(&T) -> Json,
-) -> Json {
+fn items_json<T>(items: Vec<std::result::Result<T, Error>>, to_json: fn(&T) -> Json) -> Json {
     let results = items.into_iter().enumerate().map(|(index, item)| {
         let mut json = result_json(item.map(|output| to_json(&output)).map_err(Failure::from));
         json["index"] = index.into();

@@ -41,6 +41,7 @@ pub(crate) async fn transact(client: &Client, lock: Option<&Lock>, request: &Jso
         "failedCheck": result.failed_check.map_or(json!(-1), Json::from),
         "revisions": result.revisions,
         "replayed": result.replayed,
+        "counts": result.counts.iter().map(|one| one.count.to_string()).collect::<Json>(),
     }))
 }
 

@@ -3,21 +3,33 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use kindred_client::{BytesCodec, Client, ConflictPolicy, Error, Expiry, Outcome, TextCodec};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64_URL;
+use kindred_client::{
+    Bucket, BytesCodec, Client, ConflictPolicy, Error, Expiry, Outcome, TextCodec,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use crate::json::{self, Failure, bytes, text};
 use crate::operations::Result;
 
-pub(crate) async fn execute(client: &Client, request: &Json) -> Result {
-    if request["codec"].is_string() {
-        return with_codec(client, request).await;
-    }
+pub(crate) fn bucket(client: &Client, request: &Json) -> Bucket<Vec<String>> {
     let mut bucket = client.bucket::<Vec<String>>(text(request, "bucket"));
     if request["resolver"] == "union" {
         bucket = bucket.resolver(|all| Vec::from_iter(BTreeSet::from_iter(all.concat())));
     }
+    if request["ungrouped"] == true {
+        bucket = bucket.ungrouped();
+    }
+    bucket
+}
+
+pub(crate) async fn execute(client: &Client, request: &Json) -> Result {
+    if request["codec"].is_string() {
+        return with_codec(client, request).await;
+    }
+    let bucket = bucket(client, request);
     let (key, prefix) = (bytes(request, "key")?, bytes(request, "prefix")?);
     Ok(match text(request, "method") {
         "order" => order(client, request).await?,
@@ -72,16 +84,42 @@ pub(crate) async fn execute(client: &Client, request: &Json) -> Result {
                 bucket.update(key, |all| [all.unwrap_or_default(), added.clone()].concat());
             json!({ "value": update.await? })
         }
-        "list" => {
-            let (mut listed, mut entries) = (bucket.list(prefix), Vec::new());
-            while let Some((key, value)) = listed.next().await.transpose()? {
-                entries.push(json!({ "key": json::base64(&key), "value": value }));
+        "list" => list(&bucket, request).await?,
+        "children" => {
+            let (mut listed, mut children) = (bucket.children(prefix), Vec::new());
+            while let Some(row) = listed.next().await.transpose()? {
+                children.push(json!({ "key": json::base64(&row.key), "folder": row.is_folder }));
             }
-            json!({ "entries": entries })
+            json!({ "children": children })
+        }
+        "take" => json!({ "value": bucket.take(key).await? }),
+        "getAndTouch" => {
+            let expiry = json::expiry(request)?.unwrap_or(Expiry::Never);
+            json!({ "value": bucket.get_and_touch(key, expiry).await? })
+        }
+        "getAt" => {
+            json!({ "value": bucket.get_at(key, crate::history::point(&request["at"])?).await? })
         }
         "deletePrefix" => json!({ "deleted": bucket.delete_prefix(prefix).await? }),
         method => return Err(Failure::Unknown(format!("unknown method {method}"))),
     })
+}
+
+async fn list(bucket: &Bucket<Vec<String>>, request: &Json) -> Result {
+    let mut scan = bucket
+        .scan(bytes(request, "prefix")?)
+        .start(bytes(request, "start")?)
+        .end(bytes(request, "end")?)
+        .limit(request["limit"].as_u64().unwrap_or_default())
+        .resume(crate::iterations::token(request)?);
+    if request["reverse"] == true {
+        scan = scan.reverse();
+    }
+    let (mut listed, mut entries) = (scan.entries(), Vec::new());
+    while let Some((key, value)) = listed.next().await.transpose()? {
+        entries.push(json!({ "key": json::base64(&key), "value": value }));
+    }
+    Ok(json!({ "entries": entries, "resumeToken": BASE64_URL.encode(listed.resume_token()) }))
 }
 
 async fn with_codec(client: &Client, request: &Json) -> Result {
@@ -231,6 +269,15 @@ pub(crate) async fn ensure_bucket(client: &Client, request: &Json) -> Result {
     }
     if let Some(ttl) = duration(request, "defaultTtlMs")? {
         ensure = ensure.default_ttl(ttl);
+    }
+    if let Some(writes) = request["history"]
+        .as_u64()
+        .and_then(|it| it.try_into().ok())
+    {
+        ensure = ensure.history(writes);
+    }
+    if let Some(age) = duration(request, "historyMs")? {
+        ensure = ensure.history_age(age);
     }
     Ok(json!({ "created": ensure.await? }))
 }

@@ -1914,6 +1914,10 @@ pub struct RevertResponse {
     /// The revision of the key after the revert. It is set only in linearizable buckets.
     #[prost(uint64, optional, tag="4")]
     pub revision: ::core::option::Option<u64>,
+    /// Whether an earlier call with the same request ID has applied the revert. If the history no longer has that write,
+    /// the outcome is `REVERT_OUTCOME_UNCHANGED`.
+    #[prost(bool, tag="5")]
+    pub replayed: bool,
 }
 /// A request to revert a range of keys.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1937,6 +1941,17 @@ pub struct RevertRangeRequest {
     /// first call. Default: empty, which starts from the beginning.
     #[prost(bytes="bytes", tag="6")]
     pub resume_token: ::prost::bytes::Bytes,
+    /// Whether to undo only deletions. A key that was deleted since `to` gets the value that it had just before, and no key
+    /// that has a value is changed. Default: false.
+    #[prost(bool, tag="7")]
+    pub deletions_only: bool,
+    /// Undoes only the writes that this identity has made since `to`. A key that another identity has written after them
+    /// is skipped. Default: unset, which undoes every write.
+    #[prost(string, optional, tag="8")]
+    pub author: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whether to use only the replicas in the node's region. See `StartDeleteRequest.local`. Default: false.
+    #[prost(bool, tag="9")]
+    pub local: bool,
 }
 /// The progress of reverting a range. The first message has no keys, and is sent before anything is written.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1966,6 +1981,9 @@ pub struct RevertedKey {
     /// What the revert did.
     #[prost(enumeration="RevertOutcome", tag="2")]
     pub outcome: i32,
+    /// Why the key is out of reach or has failed. It is empty for the other outcomes.
+    #[prost(string, tag="3")]
+    pub reason: ::prost::alloc::string::String,
 }
 /// What a revert did to a key, or what it would do in a dry run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -1979,10 +1997,13 @@ pub enum RevertOutcome {
     Deleted = 2,
     /// The key already has the earlier state.
     Unchanged = 3,
-    /// The revert skipped the key, because it was written at or after `RevertRangeRequest.written_before`.
+    /// The revert skipped the key, because it has a later write that the request doesn't undo, such as one at or after
+    /// `RevertRangeRequest.written_before`.
     ChangedSince = 4,
     /// The revert skipped the key, because its history doesn't have its state at that time.
     OutOfReach = 5,
+    /// The write was rejected for a reason that concerns only this key, such as a missing permission.
+    Failed = 6,
 }
 impl RevertOutcome {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1997,6 +2018,7 @@ impl RevertOutcome {
             Self::Unchanged => "REVERT_OUTCOME_UNCHANGED",
             Self::ChangedSince => "REVERT_OUTCOME_CHANGED_SINCE",
             Self::OutOfReach => "REVERT_OUTCOME_OUT_OF_REACH",
+            Self::Failed => "REVERT_OUTCOME_FAILED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2008,6 +2030,7 @@ impl RevertOutcome {
             "REVERT_OUTCOME_UNCHANGED" => Some(Self::Unchanged),
             "REVERT_OUTCOME_CHANGED_SINCE" => Some(Self::ChangedSince),
             "REVERT_OUTCOME_OUT_OF_REACH" => Some(Self::OutOfReach),
+            "REVERT_OUTCOME_FAILED" => Some(Self::Failed),
             _ => None,
         }
     }
@@ -3349,8 +3372,9 @@ pub struct WatchRequest {
     /// Default: `Bucket.default_read`.
     #[prost(enumeration="ConsistencyLevel", optional, tag="6")]
     pub consistency: ::core::option::Option<i32>,
-    /// Whether to send `STATE_ABSENT` as soon as a watched key or its lease expires. This option requires
-    /// `include_current`, and a resumed watch always starts with a gap. A node tracks up to 200,000 expiring keys across
+    /// Whether to send `STATE_ABSENT` as soon as a watched key or its lease expires. Set it whenever you keep a copy of
+    /// the keys, because a watch doesn't report expiry otherwise. This option requires `include_current`. A resumed watch
+    /// starts with a gap if any key that you hold has an expiration time. A node tracks up to 200,000 expiring keys across
     /// all of its watches. A watch that needs more fails with `RESOURCE_EXHAUSTED`. Default: false.
     /// If a lease ends before its TTL, the event for an attached key is sent when that key is next read, or when the TTL
     /// would have run out. The client libraries read up to 1,000 attached keys when they release a lock.
@@ -3414,11 +3438,13 @@ pub struct KeyChange {
     pub key: ::core::option::Option<Key>,
     /// The current state of the key as `Get` returns it, but without a report. `STATE_ABSENT` means that the key was
     /// deleted. A watch may skip intermediate states of a key that changes quickly, and may send the same state twice.
-    /// Between gaps, the states of a key arrive in causal order, except for those marked `replayed`.
+    /// Between gaps, a state is never older than an earlier state of the same key, so you can apply every change as it
+    /// arrives. This also holds if you resume on another node with the token of the last message that you received.
     #[prost(message, optional, tag="2")]
     pub state: ::core::option::Option<GetResponse>,
-    /// Whether this state was sent because the watch switched to another replica. You may have already received this state
-    /// or a newer one.
+    /// Whether the watch has switched to a replica that may still lack some writes of the previous one. You may have already
+    /// received this state, or a concurrent one that it doesn't include yet. If the state could be older than one that you
+    /// have received, the server reports a gap instead. Only nodes of release 0.8.0 send such a state with this flag.
     #[prost(bool, tag="3")]
     pub replayed: bool,
 }
