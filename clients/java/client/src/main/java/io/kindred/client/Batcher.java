@@ -83,7 +83,7 @@ final class Batcher {
     this.channel = channel;
     this.timer = timer;
     this.settings = settings;
-    this.window = new CallWindow(settings.clock());
+    this.window = CallWindow.forSmallCalls(settings.clock());
     this.pausedUntilNanos = now();
   }
 

@@ -58,6 +58,26 @@ public final class BucketSettings {
   }
 
   /**
+   * Makes the bucket keep the history of each key.
+   *
+   * @param writes the number of writes to keep
+   * @return a copy of these settings with the new value
+   */
+  public BucketSettings withHistory(int writes) {
+    return with("history", Integer.toString(writes));
+  }
+
+  /**
+   * Sets how long the history keeps a write after it has been replaced. Default: 7 days.
+   *
+   * @param age the time
+   * @return a copy of these settings with the new value
+   */
+  public BucketSettings withHistoryAge(Duration age) {
+    return with("history_ms", Long.toString(age.toMillis()));
+  }
+
+  /**
    * Sets the replication factor.
    *
    * @param replicas a count from 1 to the number of nodes
@@ -124,22 +144,34 @@ public final class BucketSettings {
 
   /** Describes each of these settings that has another value in an existing bucket. */
   List<String> differences(Bucket bucket) {
-    com.google.protobuf.Duration ttl = bucket.getDefaultTtl();
-    long ttlMillis = Duration.ofSeconds(ttl.getSeconds(), ttl.getNanos()).toMillis();
     Map<String, String> actual =
         Map.of(
-            "conflict_policy", word(bucket.getConflictPolicy()),
-            "ttl_ms", bucket.hasDefaultTtl() ? Long.toString(ttlMillis) : "unset",
-            "replication", Integer.toString(bucket.getReplication()),
-            "copies", bucket.getCopiesCount() > 0 ? text(bucket.getCopiesMap()) : "unset",
+            "conflict_policy",
+            word(bucket.getConflictPolicy()),
+            "ttl_ms",
+            bucket.hasDefaultTtl() ? millis(bucket.getDefaultTtl()) : "unset",
+            "history",
+            bucket.hasHistory() ? Integer.toString(bucket.getHistory()) : "unset",
+            "history_ms",
+            bucket.hasHistoryAge() ? millis(bucket.getHistoryAge()) : "unset",
+            "replication",
+            Integer.toString(bucket.getReplication()),
+            "copies",
+            bucket.getCopiesCount() > 0 ? text(bucket.getCopiesMap()) : "unset",
             "leader_region",
-                bucket.getLeaderRegion().isEmpty() ? "unset" : bucket.getLeaderRegion(),
-            "read_level", word(bucket.getDefaultRead()),
-            "write_level", word(bucket.getDefaultWrite()));
+            bucket.getLeaderRegion().isEmpty() ? "unset" : bucket.getLeaderRegion(),
+            "read_level",
+            word(bucket.getDefaultRead()),
+            "write_level",
+            word(bucket.getDefaultWrite()));
     return settings.keySet().stream()
         .filter(name -> !matches(settings.get(name), actual.get(name)))
         .map(name -> name + " is " + actual.get(name) + " instead of " + settings.get(name))
         .toList();
+  }
+
+  private static String millis(com.google.protobuf.Duration time) {
+    return Long.toString(Duration.ofSeconds(time.getSeconds(), time.getNanos()).toMillis());
   }
 
   /** A linearizable bucket accepts QUORUM as a synonym of its own level. */

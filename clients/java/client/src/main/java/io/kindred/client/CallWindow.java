@@ -9,9 +9,9 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.LongSupplier;
 
 /**
- * Limits the first attempts in flight to one endpoint. The other calls wait here, oldest first,
- * before they are encoded or get a start deadline. docs/adr/0029-automatic-batching.md explains the
- * limits.
+ * Limits the small or the large calls in flight to one endpoint. The other calls wait here, oldest
+ * first, before they are encoded or get a start deadline. docs/adr/0029-automatic-batching.md
+ * explains the limits.
  */
 final class CallWindow {
 
@@ -24,15 +24,35 @@ final class CallWindow {
    */
   private static final long STUCK_NANOS = TimeUnit.SECONDS.toNanos(1);
 
-  /** The calls that entered the window since it last gave up on stuck calls. */
-  final class Slot {
-    private int calls;
+  /** The bytes of large calls that can be in flight, and the least that one of them counts as. */
+  private static final int LARGE_BYTES_MAX = 4 << 20;
 
-    /** Frees one call's place. Each call must do this once. */
+  private static final int LARGE_BYTES_MIN = 64 << 10;
+
+  /** A call's place among those in flight. */
+  final class Slot {
+    private final long itsGeneration = generation;
+    private final long enteredNanos = clock.getAsLong();
+    private final int weight;
+
+    /** Requires the lock. */
+    private Slot(int weight) {
+      this.weight = weight;
+      used += weight;
+    }
+
+    void succeeded() {
+      lastDurationNanos = clock.getAsLong() - enteredNanos;
+    }
+
+    /** Frees the call's place. Each call must do this once. */
     void release() {
       synchronized (CallWindow.this) {
-        calls--;
-        if (this != counted || waiting.isEmpty()) {
+        if (itsGeneration != generation) {
+          return;
+        }
+        used -= weight;
+        if (waiting.isEmpty()) {
           return;
         }
         progressNanos = clock.getAsLong();
@@ -41,44 +61,65 @@ final class CallWindow {
     }
   }
 
+  private record Waiting(int weight, long deadlineNanos, long timeoutNanos) {}
+
   private final LongSupplier clock;
 
-  /** The waiting calls in order, each with the time after which it is no longer sent. */
-  private final Map<CompletableFuture<Slot>, Long> waiting = new LinkedHashMap<>();
+  /** Large calls count by their bytes, and never as stuck, because a narrow link delays them. */
+  private final boolean isLarge;
 
-  private Slot counted = new Slot();
-  private int limit = Batcher.CALLS_MAX;
+  /** The waiting calls in order. */
+  private final Map<CompletableFuture<Slot>, Waiting> waiting = new LinkedHashMap<>();
+
+  /** The weight of the calls that entered since the window last gave up on stuck calls. */
+  private long used;
+
+  private long generation;
+  private int limit;
   private long progressNanos;
+  private volatile long lastDurationNanos;
   private boolean checkScheduled;
   private boolean admitting;
 
-  CallWindow(LongSupplier clock) {
+  private CallWindow(LongSupplier clock, boolean isLarge) {
     this.clock = clock;
+    this.isLarge = isLarge;
+    this.limit = isLarge ? LARGE_BYTES_MAX : Batcher.CALLS_MAX;
+  }
+
+  static CallWindow forSmallCalls(LongSupplier clock) {
+    return new CallWindow(clock, false);
+  }
+
+  static CallWindow forLargeCalls(LongSupplier clock) {
+    return new CallWindow(clock, true);
   }
 
   /** Returns null if the call must wait. */
-  synchronized Slot tryEnter() {
-    if (counted.calls >= limit || !waiting.isEmpty()) {
-      return null;
-    }
-    counted.calls++;
-    return counted;
+  synchronized Slot tryEnter(int bytes) {
+    return waiting.isEmpty() && hasRoom(weightOf(bytes)) ? new Slot(weightOf(bytes)) : null;
+  }
+
+  private int weightOf(int bytes) {
+    return isLarge ? Math.max(bytes, LARGE_BYTES_MIN) : 1;
+  }
+
+  private boolean hasRoom(int weight) {
+    return used == 0 || used + weight <= limit;
   }
 
   /**
    * Waits for a slot. The future completes with null after the timeout, and the caller can complete
    * it with null to stop waiting.
    */
-  CompletableFuture<Slot> await(Duration timeout) {
+  CompletableFuture<Slot> await(int bytes, Duration timeout) {
     CompletableFuture<Slot> waiter = new CompletableFuture<>();
     synchronized (this) {
       long now = clock.getAsLong();
       if (waiting.isEmpty()) {
         progressNanos = now;
       }
-      // A call isn't sent in the last tenth of its time, because it would probably end with an
-      // unknown outcome.
-      waiting.put(waiter, now + timeout.toNanos() / 10 * 9);
+      waiting.put(waiter, new Waiting(weightOf(bytes), now + timeout.toNanos(), timeout.toNanos()));
       scheduleCheck(now);
     }
     waiter.thenRun(() -> remove(waiter));
@@ -109,7 +150,7 @@ final class CallWindow {
 
   /** Requires the lock. It doesn't use the client's timer, which stops when the client closes. */
   private void scheduleCheck(long now) {
-    if (!checkScheduled && !waiting.isEmpty()) {
+    if (!isLarge && !checkScheduled && !waiting.isEmpty()) {
       checkScheduled = true;
       long delay = progressNanos + STUCK_NANOS - now;
       CompletableFuture.delayedExecutor(delay, TimeUnit.NANOSECONDS).execute(this::checkStuck);
@@ -120,7 +161,8 @@ final class CallWindow {
     synchronized (this) {
       long now = clock.getAsLong();
       if (!waiting.isEmpty() && now - progressNanos >= STUCK_NANOS) {
-        counted = new Slot();
+        generation++;
+        used = 0;
         limit = Batcher.CALLS_MAX;
         progressNanos = now;
       }
@@ -142,31 +184,38 @@ final class CallWindow {
       admitting = true;
     }
     while (true) {
-      CompletableFuture<Slot> waiter;
+      Map.Entry<CompletableFuture<Slot>, Waiting> oldest;
       Slot slot;
       synchronized (this) {
-        waiter = takeOldest();
-        if (waiter == null) {
+        oldest = takeOldest();
+        if (oldest == null) {
           admitting = false;
           return;
         }
-        slot = counted;
-        slot.calls++;
+        slot = new Slot(oldest.getValue().weight());
       }
-      if (!waiter.complete(slot)) {
+      if (!oldest.getKey().complete(slot)) {
         slot.release();
       }
     }
   }
 
   /** Returns null if the window is full or no call can be sent. Requires the lock. */
-  private CompletableFuture<Slot> takeOldest() {
-    Iterator<Map.Entry<CompletableFuture<Slot>, Long>> oldest = waiting.entrySet().iterator();
-    while (counted.calls < limit && oldest.hasNext()) {
-      Map.Entry<CompletableFuture<Slot>, Long> next = oldest.next();
-      oldest.remove();
-      if (next.getValue() - clock.getAsLong() > 0) {
-        return next.getKey();
+  private Map.Entry<CompletableFuture<Slot>, Waiting> takeOldest() {
+    Iterator<Map.Entry<CompletableFuture<Slot>, Waiting>> all = waiting.entrySet().iterator();
+    while (all.hasNext()) {
+      Map.Entry<CompletableFuture<Slot>, Waiting> next = Map.Entry.copyOf(all.next());
+      Waiting call = next.getValue();
+      if (!hasRoom(call.weight())) {
+        return null;
+      }
+      all.remove();
+      // A call that has less time left would probably end with an unknown outcome.
+      long needed =
+          Math.max(
+              call.timeoutNanos() / 10, Math.min(2 * lastDurationNanos, call.timeoutNanos() / 2));
+      if (call.deadlineNanos() - clock.getAsLong() > needed) {
+        return next;
       }
     }
     return null;

@@ -50,6 +50,7 @@ public final class ConflictException extends KindredException {
    * @return true if the update's write is known to have been applied; otherwise, see {@link
    *     #outcome()}
    */
+  @Override
   public boolean applied() {
     return applied;
   }

@@ -2,7 +2,6 @@ package io.kindred.client;
 
 import io.grpc.Context;
 import io.kindred.v1.GetPlacementRequest;
-import io.kindred.v1.GetPlacementResponse;
 import io.kindred.v1.PlacementNode;
 import io.kindred.v1.TopologyServiceGrpc;
 import java.util.List;
@@ -65,6 +64,7 @@ final class DirectRouting {
     this.discovery = new Discovery(engine.pool());
     // A table lists only the replicas in one region.
     engine.pool().regions().onSwitch().add(tables::clear);
+    engine.pool().regions().onSwitch().add(() -> engine.pool().setMembers(List.of()));
   }
 
   /** Returns why the client uses only its listed endpoints, if it knows. */
@@ -259,6 +259,47 @@ final class DirectRouting {
     return known != null ? CompletableFuture.completedFuture(known) : table.fetch();
   }
 
+  boolean isOff() {
+    return mode == Mode.OFF;
+  }
+
+  /** Fetches a bucket's placement table, even if it is cached. */
+  CompletableFuture<Placement> refresh(String bucket) {
+    return table(bucket).fetch();
+  }
+
+  private CompletableFuture<Placement> request(String bucket, List<String> endpoints) {
+    GetPlacementRequest request =
+        GetPlacementRequest.newBuilder().setBucket(bucket).addAllEndpoints(endpoints).build();
+    // Use the root gRPC context, because the caller's context may be canceled before the response
+    // arrives.
+    return Blocking.begin(
+        Context.ROOT,
+        () ->
+            engine.read(
+                TopologyServiceGrpc.getGetPlacementMethod(),
+                request,
+                Optional.empty(),
+                Placement::of));
+  }
+
+  /**
+   * If the cluster has offered its members before but no longer does, one of the endpoints has
+   * probably left it. This method then asks again, and lists the current members.
+   */
+  private CompletableFuture<Placement> askAgainIfStale(String bucket, Placement table) {
+    List<PlacementNode> known = engine.pool().members();
+    List<String> near =
+        table.nodes().stream()
+            .filter(node -> !known.isEmpty() && node.getRegion().equals(known.get(0).getRegion()))
+            .map(PlacementNode::getAddress)
+            .toList();
+    if (mode != Mode.AUTO || table.discovers() || near.isEmpty()) {
+      return CompletableFuture.completedFuture(table);
+    }
+    return request(bucket, near);
+  }
+
   private void forgetNodesThatLeft() {
     engine
         .pool()
@@ -315,21 +356,13 @@ final class DirectRouting {
         fetchedNanos = System.nanoTime();
         fetching = new CompletableFuture<>();
         CompletableFuture<Placement> future = fetching;
-        GetPlacementRequest.Builder request = GetPlacementRequest.newBuilder().setBucket(bucket);
-        if (mode == Mode.AUTO) {
-          engine.pool().seeds().forEach(seed -> request.addEndpoints(seed.address()));
-        }
-        // Use the root gRPC context, because the caller's context may be canceled before the
-        // response arrives.
-        Context.ROOT.run(
-            () ->
-                engine
-                    .<GetPlacementRequest, GetPlacementResponse, Placement>read(
-                        TopologyServiceGrpc.getGetPlacementMethod(),
-                        request.build(),
-                        Optional.empty(),
-                        Placement::of)
-                    .whenComplete((table, error) -> fetched(future, table, error)));
+        List<String> listed =
+            mode == Mode.AUTO
+                ? engine.pool().seeds().stream().map(Endpoint::address).toList()
+                : List.of();
+        request(bucket, listed)
+            .thenCompose(table -> askAgainIfStale(bucket, table))
+            .whenComplete((table, error) -> fetched(future, table, HeldLock.cause(error)));
       }
       // Return a copy so that one caller can't cancel the fetch for the others.
       return fetching.copy();
@@ -339,6 +372,10 @@ final class DirectRouting {
       if (error == null) {
         identifiesSeeds = identifiesSeeds(table);
         placement = table;
+        engine.pool().regions().learn(table.nodes());
+        engine
+            .pool()
+            .setMembers(table.nodes().stream().filter(PlacementNode::hasIdentity).toList());
         forgetNodesThatLeft();
         if (mode == Mode.AUTO) {
           discovery.observe(table);

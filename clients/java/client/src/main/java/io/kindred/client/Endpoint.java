@@ -32,6 +32,7 @@ final class Endpoint {
   private final String address;
   private final ManagedChannel channel;
   private final ReceivedBytes received = new ReceivedBytes();
+  private final CallWindow largeCalls = CallWindow.forLargeCalls(System::nanoTime);
   private final StreamConnections streams;
   private final StreamConnections leaseCalls;
   private final ScheduledExecutorService timer;
@@ -82,6 +83,10 @@ final class Endpoint {
       batcher = new Batcher(channel, timer, settings);
     }
     return batcher;
+  }
+
+  CallWindow largeCalls() {
+    return largeCalls;
   }
 
   ReceivedBytes received() {

@@ -25,6 +25,9 @@ final class EndpointPool {
   /** How many consecutive calls a busy client sends to one endpoint. */
   static final int RUN_CALLS = 128;
 
+  /** The number of members that a client tries when none of its endpoints is reachable. */
+  private static final int FALLBACKS_MAX = 16;
+
   private final List<Endpoint> listed;
   private final ClusterChoice cluster;
   private final Regions regions;
@@ -37,6 +40,9 @@ final class EndpointPool {
   private final ScheduledExecutorService timer;
   private final AtomicLong cursor = new AtomicLong();
   private volatile boolean closed;
+
+  /** The members that the cluster has last offered, in random order. */
+  private volatile List<PlacementNode> members = List.of();
 
   EndpointPool(List<String> addresses, Connector connector, ScheduledExecutorService timer) {
     this.connector = connector;
@@ -55,6 +61,20 @@ final class EndpointPool {
 
   Monitor monitor() {
     return monitor;
+  }
+
+  boolean isClosed() {
+    return closed;
+  }
+
+  List<PlacementNode> members() {
+    return members;
+  }
+
+  void setMembers(List<PlacementNode> offered) {
+    List<PlacementNode> shuffled = new ArrayList<>(offered);
+    Collections.shuffle(shuffled);
+    members = List.copyOf(shuffled);
   }
 
   boolean hasSeveral() {
@@ -174,6 +194,11 @@ final class EndpointPool {
         return learned;
       }
     }
+    // The members may have replaced all seeds.
+    members.stream()
+        .filter(node -> regions.allows(node.getAddress()))
+        .limit(FALLBACKS_MAX)
+        .forEach(this::of);
     if (connecting != null) {
       return connecting;
     }

@@ -38,6 +38,7 @@ final class Engine {
   private final Executor results = new BurstExecutor(this::execute);
   private final AtomicInteger batchable = new AtomicInteger();
   private final DefaultLevels levels = new DefaultLevels();
+  private final Members members = new Members(this);
   private final UpdateQueue updates = new UpdateQueue();
 
   Engine(
@@ -80,6 +81,10 @@ final class Engine {
 
   UpdateQueue updates() {
     return updates;
+  }
+
+  Members members() {
+    return members;
   }
 
   DirectRouting routing() {

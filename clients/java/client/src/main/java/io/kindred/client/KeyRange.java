@@ -5,12 +5,16 @@ import java.util.Objects;
 /**
  * A range of keys in a bucket or key group.
  *
- * @param bucket a bucket name for its ungrouped keys, or {@code bucket/group} for a key group
+ * @param bucket a bucket, or {@code bucket/group} for a key group; with a prefix or a bound, a
+ *     bucket's range has only ungrouped keys
  * @param prefix the required key prefix, or empty for any
  * @param start the inclusive lower bound in byte order, or empty for none
  * @param end the exclusive upper bound, or empty for none
  */
 public record KeyRange(String bucket, Bytes prefix, Bytes start, Bytes end) {
+
+  /** The smallest key. As a lower bound, it excludes only the keys in groups. */
+  private static final Bytes FIRST_KEY = Bytes.copyOf(new byte[1]);
 
   public KeyRange {
     Objects.requireNonNull(bucket, "bucket");
@@ -20,7 +24,7 @@ public record KeyRange(String bucket, Bytes prefix, Bytes start, Bytes end) {
   }
 
   /**
-   * Selects all ungrouped keys of a bucket, or all keys of a group.
+   * Selects all keys of a group, or of a bucket and its groups.
    *
    * @param bucket the bucket, or {@code bucket/group}
    * @return an unbounded range
@@ -40,15 +44,47 @@ public record KeyRange(String bucket, Bytes prefix, Bytes start, Bytes end) {
     return new KeyRange(bucket, Bytes.utf8(prefix), Bytes.EMPTY, Bytes.EMPTY);
   }
 
+  /**
+   * Selects the keys of a bucket that are in no group.
+   *
+   * @param bucket the bucket
+   * @return the range
+   */
+  public static KeyRange ungrouped(String bucket) {
+    return new KeyRange(bucket, Bytes.EMPTY, FIRST_KEY, Bytes.EMPTY);
+  }
+
+  /** Rejects an empty prefix, and recommends the method that covers every key. */
+  static KeyRange nonEmptyPrefix(String bucket, String prefix, String instead) {
+    if (prefix.isEmpty()) {
+      throw new IllegalArgumentException(
+          "the prefix must not be empty: to cover every key, call "
+              + instead
+              + " on a typed bucket");
+    }
+    return prefix(bucket, prefix);
+  }
+
+  boolean isBounded() {
+    return prefix.size() > 0 || end.size() > 0 || start.size() > 0 && !start.equals(FIRST_KEY);
+  }
+
+  boolean isWholeBucket() {
+    return !isBounded() && !Place.of(bucket).hasGroup();
+  }
+
   io.kindred.v1.KeyRange toMessage() {
     Place place = Place.of(bucket);
-    return io.kindred.v1.KeyRange.newBuilder()
-        .setBucket(place.bucket())
-        // An empty group selects the ungrouped keys.
-        .setGroup(place.group())
-        .setPrefix(prefix.toByteString())
-        .setStart(start.toByteString())
-        .setEnd(end.toByteString())
+    io.kindred.v1.KeyRange.Builder message =
+        io.kindred.v1.KeyRange.newBuilder()
+            .setBucket(place.bucket())
+            .setPrefix(prefix.toByteString())
+            .setEnd(end.toByteString());
+    if (isBounded()) {
+      message.setStart(start.toByteString());
+    }
+    // An empty group selects the ungrouped keys.
+    return (isWholeBucket() && start.size() == 0 ? message : message.setGroup(place.group()))
         .build();
   }
 }

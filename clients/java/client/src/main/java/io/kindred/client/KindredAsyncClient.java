@@ -26,7 +26,7 @@ import java.util.stream.IntStream;
  *
  * <p>Create instances with {@link KindredClient#builder()}. They are thread-safe.
  */
-public final class KindredAsyncClient implements AutoCloseable {
+public final class KindredAsyncClient extends AsyncEarlierStates implements AutoCloseable {
 
   private final Engine engine;
   private final ReadOptions defaultRead;
@@ -53,6 +53,7 @@ public final class KindredAsyncClient implements AutoCloseable {
     return new KindredClient(this);
   }
 
+  @Override
   Engine engine() {
     return engine;
   }
@@ -536,10 +537,12 @@ public final class KindredAsyncClient implements AutoCloseable {
     return Optional.ofNullable(resolvers.get(key.place().bucket()));
   }
 
+  @Override
   ReadOptions defaultRead() {
     return defaultRead;
   }
 
+  @Override
   WriteOptions defaultWrite() {
     return defaultWrite;
   }

@@ -1,6 +1,5 @@
 package io.kindred.client;
 
-import io.kindred.v1.WatchRequest;
 import java.util.List;
 import java.util.Optional;
 import java.util.function.Consumer;
@@ -22,7 +21,7 @@ import java.util.function.Consumer;
  *
  * <p>This class is thread-safe. One client per cluster is enough.
  */
-public final class KindredClient implements AutoCloseable {
+public final class KindredClient extends ClientQueries implements AutoCloseable {
 
   private final KindredAsyncClient async;
 
@@ -114,6 +113,7 @@ public final class KindredClient implements AutoCloseable {
    *
    * @return a client that shares this client's connections; closing either closes both
    */
+  @Override
   public KindredAsyncClient async() {
     return async;
   }
@@ -239,6 +239,42 @@ public final class KindredClient implements AutoCloseable {
    */
   public TouchResult touch(Key key, Expiry expiry, TouchOptions options) {
     return Blocking.call(() -> async.touch(key, expiry, options));
+  }
+
+  /**
+   * Stores a value, and returns the state that it replaces.
+   *
+   * @param key the key
+   * @param value the value to store
+   * @param options the causality, expiration and write options
+   * @return the result of the put, and the previous state
+   */
+  public Returned<WriteResult, GetResult> getAndPut(Key key, Value value, PutOptions options) {
+    return Blocking.call(() -> async.getAndPut(key, value, options));
+  }
+
+  /**
+   * Deletes a key, and reports what the delete found.
+   *
+   * @param key the key
+   * @param options the causality and write options
+   * @param flags whether to return the previous state, and whether to erase the history
+   * @return the result
+   */
+  public DeleteResult remove(Key key, DeleteOptions options, DeleteFlag... flags) {
+    return Blocking.call(() -> async.remove(key, options, flags));
+  }
+
+  /**
+   * Changes a key's expiration, and returns its state.
+   *
+   * @param key the key
+   * @param to a TTL, an absolute time, or {@link Expiry#never()}
+   * @param options the context and write options
+   * @return the result of the touch, and the state after it
+   */
+  public Returned<TouchResult, GetResult> getAndTouch(Key key, Expiry to, TouchOptions options) {
+    return Blocking.call(() -> async.getAndTouch(key, to, options));
   }
 
   /**
@@ -511,47 +547,6 @@ public final class KindredClient implements AutoCloseable {
    */
   public DataTypes dataTypes(Key key, DataTypeOptions options) {
     return new DataTypes(async.dataTypes(key, options));
-  }
-
-  /**
-   * Lists or counts the keys in a range.
-   *
-   * @param range the keys to scan
-   * @return a scan, which sends no request until you iterate over it
-   */
-  public Scan<Key> scan(KeyRange range) {
-    return Scan.of(async.engine(), range, async.defaultRead());
-  }
-
-  /**
-   * Works like {@link TypedBucket#deletePrefix}, but also reports how many keys it skipped.
-   *
-   * @param bucket the name of the bucket or group
-   * @param prefix the prefix, which must not be empty
-   * @return the numbers of deleted and skipped keys
-   */
-  public DeletePrefixResult deletePrefix(String bucket, String prefix) {
-    return RangeDeletion.ofPrefix(async.engine(), bucket, prefix, false);
-  }
-
-  /**
-   * Watches a range of keys for changes by any client.
-   *
-   * @param range the keys to watch, including keys that are created later
-   * @return a watch, which sends no request until you iterate over it
-   */
-  public Watch watch(KeyRange range) {
-    return new Watch(async.engine(), WatchRequest.newBuilder().setRange(range.toMessage()).build());
-  }
-
-  /**
-   * Watches one key for changes by any client.
-   *
-   * @param key the key
-   * @return a watch, which sends no request until you iterate over it
-   */
-  public Watch watch(Key key) {
-    return new Watch(async.engine(), WatchRequest.newBuilder().setKey(Requests.key(key)).build());
   }
 
   /**

@@ -73,6 +73,16 @@ public class KindredException extends RuntimeException {
   }
 
   /**
+   * Returns whether the operation's write was applied, and a later step failed, such as decoding
+   * the previous value. The {@link #outcome()} is then NONE.
+   *
+   * @return true if the write is known to have been applied
+   */
+  public boolean applied() {
+    return false;
+  }
+
+  /**
    * Returns why the last attempt failed.
    *
    * @return the reason, or {@link ErrorReason#UNSPECIFIED} if the server gave none

@@ -118,6 +118,11 @@ public final class KindredLock {
   public CompletableFuture<HeldLock> acquireAsync() {
     Acquisition acquisition = new Acquisition();
     acquisition.result.whenComplete((lock, error) -> acquisition.turn.complete(false));
+    Runnable stopFollowing = engine.members().follow(key.place().bucket());
+    acquisition
+        .result
+        .thenCompose(HeldLock::lost)
+        .whenComplete((lost, error) -> stopFollowing.run());
     acquisition.attempt();
     return acquisition.result;
   }

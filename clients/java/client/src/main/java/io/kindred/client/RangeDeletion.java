@@ -1,17 +1,20 @@
 package io.kindred.client;
 
 import io.grpc.Status;
+import io.grpc.StatusRuntimeException;
 import io.kindred.v1.GetOperationRequest;
 import io.kindred.v1.GetOperationResponse;
 import io.kindred.v1.LongRunning;
 import io.kindred.v1.OperationServiceGrpc;
 import io.kindred.v1.StartDeleteRequest;
 import io.kindred.v1.StartDeleteResponse;
+import io.kindred.v1.WatchOperationRequest;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
 import java.util.function.UnaryOperator;
 
-/** Starts a range deletion on one node, and polls that node until the deletion ends. */
+/** Starts a range deletion on one node, and follows it there until the deletion ends. */
 final class RangeDeletion {
 
   private final Engine engine;
@@ -22,19 +25,12 @@ final class RangeDeletion {
     this.engine = engine;
   }
 
-  static DeletePrefixResult ofPrefix(Engine engine, String bucket, String prefix, boolean local) {
-    if (prefix.isEmpty()) {
-      throw new IllegalArgumentException(
-          "the prefix must not be empty: to delete every key, call deleteAll on a typed bucket");
-    }
-    return run(engine, KeyRange.prefix(bucket, prefix), local);
-  }
-
   static DeletePrefixResult run(Engine engine, KeyRange range, boolean local) {
     RangeDeletion deletion = new RangeDeletion(engine);
-    boolean wholeBucket = range.prefix().size() == 0 && !Place.of(range.bucket()).hasGroup();
     StartDeleteRequest.Builder request =
-        StartDeleteRequest.newBuilder().setRange(range.toMessage()).setWholeBucket(wholeBucket);
+        StartDeleteRequest.newBuilder()
+            .setRange(range.toMessage())
+            .setWholeBucket(range.isWholeBucket());
     deletion.start((local ? request.setLocal(true) : request).build());
     return deletion.finish();
   }
@@ -67,7 +63,7 @@ final class RangeDeletion {
   }
 
   private DeletePrefixResult finish() {
-    for (int round = 0; operation.getState() == LongRunning.State.STATE_RUNNING; round++) {
+    for (int round = 0; isRunning() && !follow(); round++) {
       Blocking.pause(round, WriteOutcome.UNKNOWN);
       poll();
     }
@@ -90,6 +86,25 @@ final class RangeDeletion {
           null);
     }
     return new DeletePrefixResult(deleted, operation.getCountersOrDefault("keys_skipped", 0));
+  }
+
+  private boolean isRunning() {
+    return operation.getState() == LongRunning.State.STATE_RUNNING;
+  }
+
+  /**
+   * Returns true if the operation ends within one timeout. After a failure, a poll finds out why.
+   */
+  private boolean follow() {
+    try {
+      OperationServiceGrpc.newBlockingStub(node.channel())
+          .withDeadlineAfter(engine.timeoutNow().toNanos(), TimeUnit.NANOSECONDS)
+          .watchOperation(WatchOperationRequest.newBuilder().setId(operation.getId()).build())
+          .forEachRemaining(update -> operation = update.getOperation());
+    } catch (StatusRuntimeException interrupted) {
+      return false;
+    }
+    return !isRunning();
   }
 
   private void poll() {

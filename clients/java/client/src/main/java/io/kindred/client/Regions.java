@@ -7,6 +7,7 @@ import io.kindred.client.FailoverPolicy.NodeHealth;
 import io.kindred.v1.GetTopologyRequest;
 import io.kindred.v1.GetTopologyResponse;
 import io.kindred.v1.Node;
+import io.kindred.v1.PlacementNode;
 import io.kindred.v1.RegionLag;
 import io.kindred.v1.RegionStatus;
 import io.kindred.v1.TopologyServiceGrpc;
@@ -80,6 +81,13 @@ final class Regions {
   boolean allows(String address) {
     String region = current;
     return (region == null || region.equals(regionOf.get(address))) && cluster.allows(address);
+  }
+
+  /** Records the regions of members, which may have joined after the last probe. */
+  void learn(List<PlacementNode> nodes) {
+    nodes.stream()
+        .filter(PlacementNode::hasRegion)
+        .forEach(node -> regionOf.put(node.getAddress(), node.getRegion()));
   }
 
   /** Returns true if the client is still learning the regions, or is about to switch. */

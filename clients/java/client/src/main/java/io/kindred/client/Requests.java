@@ -145,13 +145,19 @@ final class Requests {
     if (options == ReadOptions.DEFAULT) {
       return io.kindred.v1.ReadOptions.getDefaultInstance();
     }
-    io.kindred.v1.ReadOptions.Builder message = io.kindred.v1.ReadOptions.newBuilder();
-    options.consistency().ifPresent(level -> message.setConsistency(level(level)));
-    options.replicas().ifPresent(message::setReplicas);
+    io.kindred.v1.ReadOptions.Builder message = strength(options).toBuilder();
     options.minContext().ifPresent(context -> message.setMinContext(context.toByteString()));
     options.onConflict().ifPresent(mode -> message.setOnConflict(conflictMode(mode)));
     message.setOmitData(options.omitData());
     options.fallback().forEach(level -> message.addFallback(level(level)));
+    return message.build();
+  }
+
+  /** Returns only the consistency settings. The other read options apply only to gets. */
+  static io.kindred.v1.ReadOptions strength(ReadOptions options) {
+    io.kindred.v1.ReadOptions.Builder message = io.kindred.v1.ReadOptions.newBuilder();
+    options.consistency().ifPresent(level -> message.setConsistency(level(level)));
+    options.replicas().ifPresent(message::setReplicas);
     return message.build();
   }
 
@@ -205,7 +211,7 @@ final class Requests {
         .build();
   }
 
-  private static com.google.protobuf.Timestamp timestamp(Instant instant) {
+  static com.google.protobuf.Timestamp timestamp(Instant instant) {
     return com.google.protobuf.Timestamp.newBuilder()
         .setSeconds(instant.getEpochSecond())
         .setNanos(instant.getNano())

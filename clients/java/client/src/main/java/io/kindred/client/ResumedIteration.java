@@ -1,5 +1,6 @@
 package io.kindred.client;
 
+import com.google.protobuf.ByteString;
 import java.util.Collections;
 import java.util.Iterator;
 import java.util.List;
@@ -18,6 +19,9 @@ abstract class ResumedIteration<R, T> implements Iterable<T>, AutoCloseable {
 
   /** Opens a stream that resumes after what was passed to {@link #used} or {@link #received}. */
   abstract ResumedStream<R> open();
+
+  /** Returns the token that resumes the iteration. */
+  abstract ByteString position();
 
   abstract List<T> itemsOf(R message);
 
@@ -73,7 +77,13 @@ abstract class ResumedIteration<R, T> implements Iterable<T>, AutoCloseable {
           messages.close();
           return false;
         }
-        items = itemsOf(message.get()).iterator();
+        try {
+          items = itemsOf(message.get()).iterator();
+        } catch (KindredException e) {
+          message = Optional.empty();
+          messages.close();
+          throw e;
+        }
         position = 0;
       }
       return true;

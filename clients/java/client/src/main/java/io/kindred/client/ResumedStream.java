@@ -17,8 +17,9 @@ import java.util.function.Predicate;
 
 /**
  * A message stream that spans multiple calls, each resuming where the previous one was interrupted.
- * It fails over to the next node and gives up after the client's timeout. Reads block the calling
- * thread. The only method that other threads may call is {@code close}.
+ * It fails over to the next node and gives up after the client's timeout, unless it is a watch that
+ * has started. Reads block the calling thread. The only method that other threads may call is
+ * {@code close}.
  *
  * @param <R> the message type
  */
@@ -35,6 +36,14 @@ final class ResumedStream<R> {
 
   private final Engine engine;
   private final boolean watch;
+
+  /** The state of a watch, or null for any other stream. */
+  private final WatchLink link;
+
+  /** Keeps the client following the cluster's members until it is canceled. */
+  private final Context.CancellableContext lifetime = Context.current().withCancellation();
+
+  private boolean isFollowing;
   private final Function<Channel, Iterator<R>> open;
   private final Predicate<AttemptFailure> corrects;
   private final Context caller = Context.current();
@@ -61,16 +70,17 @@ final class ResumedStream<R> {
   /**
    * Creates the stream without starting a call.
    *
-   * @param watch true for a watch, and false for a scan
+   * @param link the state of a watch, or null for any other stream
    * @param open starts a call that resumes after the last message
    * @param corrects returns true if it has changed the request so that the failure can't recur
    */
   ResumedStream(
       Engine engine,
-      boolean watch,
+      WatchLink link,
       Function<Channel, Iterator<R>> open,
       Predicate<AttemptFailure> corrects) {
-    this.watch = watch;
+    this.watch = link != null;
+    this.link = link;
     this.corrects = corrects;
     this.engine = engine;
     this.open = open;
@@ -78,15 +88,32 @@ final class ResumedStream<R> {
 
   /** Waits for the next message. Returns empty if the stream was closed. */
   Optional<R> next() {
+    if (watch && !isFollowing) {
+      isFollowing = true;
+      Runnable stop = engine.members().follow(link.bucket());
+      lifetime.addListener(ended -> stop.run(), Runnable::run);
+    }
+    try {
+      return receive();
+    } catch (KindredException e) {
+      lifetime.cancel(null);
+      throw e;
+    }
+  }
+
+  private Optional<R> receive() {
     while (!closed) {
       try {
-        if (messages == null) {
-          begin();
+        if (messages == null && !begin()) {
+          continue;
         }
         if (awaitMessage()) {
           attempts = null;
           failedAt.clear();
           delivered = true;
+          if (watch) {
+            link.received();
+          }
           return Optional.of(messages.next());
         }
         failed(Status.UNAVAILABLE.withDescription("the server ended the stream"), new Metadata());
@@ -100,6 +127,11 @@ final class ResumedStream<R> {
   void close() {
     closed = true;
     call.cancel(null);
+    lifetime.cancel(null);
+  }
+
+  private boolean isLasting() {
+    return watch && link.hasStarted() && !engine.pool().isClosed();
   }
 
   /** Returns false if the server has ended the stream. */
@@ -112,7 +144,8 @@ final class ResumedStream<R> {
     }
   }
 
-  private void begin() {
+  /** Returns false if the call must be started again. */
+  private boolean begin() {
     delivered = false;
     Trace trace = engine.trace();
     Regions regions = engine.pool().regions();
@@ -127,7 +160,13 @@ final class ResumedStream<R> {
       }
     } catch (StatusRuntimeException e) {
       // The client is closed, it has no cluster, or its region has no endpoint.
-      throw attempted().finallyFailed(AttemptFailure.ofThrown(e, false, ""));
+      AttemptFailure failure = AttemptFailure.ofThrown(e, false, "");
+      Attempts made = attempted();
+      if (!isLasting() || caller.isCancelled()) {
+        throw made.finallyFailed(failure);
+      }
+      pause(made, failure, failure.asUnavailable());
+      return false;
     }
     Context.CancellableContext next = caller.withCancellation();
     next.addListener(ended -> lease.release(), Runnable::run);
@@ -153,6 +192,7 @@ final class ResumedStream<R> {
     } finally {
       next.detach(previous);
     }
+    return true;
   }
 
   /** Waits for the retry backoff, or throws if the call can't be retried. */
@@ -180,17 +220,24 @@ final class ResumedStream<R> {
     // message, the token was initially valid, so reopen the stream with the client's current token.
     // If the token is rejected before the first message, the failure is permanent.
     boolean tokenExpired = delivered && status.getCode() == Status.Code.UNAUTHENTICATED;
-    if (failure.overQuota() && Context.current().getDeadline() == null) {
+    boolean timedOut = isLasting() && status.getCode() == Status.Code.DEADLINE_EXCEEDED;
+    pause(made, failure, tokenExpired || timedOut ? failure.asUnavailable() : failure);
+  }
+
+  /** Waits for the backoff that {@code treatedAs} calls for, or throws the failure. */
+  private void pause(Attempts made, AttemptFailure failure, AttemptFailure treatedAs) {
+    if (isLasting() || failure.overQuota() && Context.current().getDeadline() == null) {
       made.restartTimeout(failure, engine.timeoutNow());
     }
-    Duration wait =
-        made.failed(tokenExpired ? failure.asUnavailable() : failure)
-            .orElseThrow(() -> made.exception(failure));
+    Duration wait = made.failed(treatedAs).orElseThrow(() -> made.exception(failure));
+    if (isLasting()) {
+      link.interrupted(made.exception(failure));
+    }
     try {
       TimeUnit.NANOSECONDS.sleep(wait.toNanos());
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
-      throw made.cancelled(false, endpoint.address());
+      throw made.cancelled(false, failure.endpoint());
     }
   }
 

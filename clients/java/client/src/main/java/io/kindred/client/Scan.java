@@ -2,17 +2,19 @@ package io.kindred.client;
 
 import com.google.protobuf.ByteString;
 import io.grpc.CallOptions;
+import io.grpc.Status;
 import io.grpc.stub.ClientCalls;
 import io.kindred.v1.KeyValueServiceGrpc;
 import io.kindred.v1.ScanRequest;
 import io.kindred.v1.ScanResponse;
 import io.kindred.v1.ScanRow;
+import java.nio.charset.StandardCharsets;
 import java.util.List;
 import java.util.function.Function;
 
 /**
- * Iterates over a range of keys, returning each key once. Keys in a group come in byte order, and
- * other keys in no particular order. A scan is not a snapshot, so it may or may not see concurrent
+ * Iterates over a range of keys, in byte order. In a whole bucket, the ungrouped keys come first,
+ * and then those of each group. A scan is not a snapshot, so it may or may not see concurrent
  * writes.
  *
  * <pre>{@code
@@ -28,7 +30,7 @@ import java.util.function.Function;
  * timeout. You don't need to close a scan that you have read to the end. If you iterate over the
  * scan again, it continues from {@link #resumeToken()}.
  *
- * @param <T> {@link Key} or {@link KeyState}
+ * @param <T> the item type, such as {@link Key} or {@link KeyState}
  */
 public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
 
@@ -53,16 +55,11 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
   }
 
   static Scan<Key> of(Engine engine, KeyRange range, ReadOptions defaults) {
-    // Copy only the consistency settings. The client's other default read options apply only to
-    // single-key reads.
-    ReadOptions.Builder read = ReadOptions.builder();
-    defaults.consistency().ifPresent(read::consistency);
-    defaults.replicas().ifPresent(read::replicas);
     ScanRequest request =
         ScanRequest.newBuilder()
             .setRange(range.toMessage())
             .setContent(ScanRequest.Content.CONTENT_KEYS)
-            .setOptions(Requests.read(read.build()))
+            .setOptions(Requests.strength(defaults))
             .setRowTokens(true)
             .build();
     return new Scan<>(engine, request, defaults.isInherited(), row -> Responses.key(row.getKey()));
@@ -82,8 +79,7 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
   }
 
   /**
-   * Returns a copy of this scan that runs in reverse order. Only key groups are ordered, so the
-   * server rejects a reverse scan of ungrouped keys.
+   * Returns a copy of this scan that runs in reverse order.
    *
    * @return a new scan
    */
@@ -127,6 +123,46 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
   }
 
   /**
+   * Returns a copy of this scan that lists one level of a tree. All keys that are the same up to
+   * the first delimiter after the prefix form one folder. In a whole bucket, each group is a folder
+   * too.
+   *
+   * @param delimiter the delimiter, such as a slash
+   * @return a new scan
+   */
+  public Scan<Child> children(String delimiter) {
+    ScanRequest listing =
+        request.toBuilder()
+            .setContent(ScanRequest.Content.CONTENT_KEYS)
+            .setDelimiter(Utf8.encode(delimiter))
+            .build();
+    return new Scan<>(engine, listing, inherited, row -> child(listing, row));
+  }
+
+  private static Child child(ScanRequest listing, ScanRow row) {
+    Child child = new Child(Responses.key(row.getKey()), row.getFolder());
+    ByteString rest =
+        child.key().key().toByteString().substring(listing.getRange().getPrefix().size());
+    boolean belongsInFolder =
+        row.getKey().hasGroup() && !listing.getRange().hasGroup()
+            || rest.toString(StandardCharsets.ISO_8859_1)
+                .contains(listing.getDelimiter().toString(StandardCharsets.ISO_8859_1));
+    if (belongsInFolder && !child.isFolder() && !listing.getDelimiter().isEmpty()) {
+      throw new KindredException(
+          "the node can't list folders: upgrade the cluster",
+          Status.Code.UNIMPLEMENTED,
+          WriteOutcome.NONE);
+    }
+    return child;
+  }
+
+  Scan<String> groups() {
+    ScanRequest listing =
+        request.toBuilder().setContent(ScanRequest.Content.CONTENT_GROUPS).build();
+    return new Scan<>(engine, listing, inherited, row -> row.getKey().getGroup().toStringUtf8());
+  }
+
+  /**
    * Counts all matching keys, ignoring any limit.
    *
    * @return the number of keys
@@ -148,7 +184,12 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
    * @return a token for {@link #from}
    */
   public String resumeToken() {
-    return ResumeToken.text(request.getResumeToken());
+    return ResumeToken.text(position());
+  }
+
+  @Override
+  ByteString position() {
+    return request.getResumeToken();
   }
 
   /**
@@ -173,7 +214,7 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
   ResumedStream<ScanResponse> open() {
     return new ResumedStream<>(
         engine,
-        /* watch= */ false,
+        null,
         channel ->
             ClientCalls.blockingServerStreamingCall(
                 channel, KeyValueServiceGrpc.getScanMethod(), CallOptions.DEFAULT, request),

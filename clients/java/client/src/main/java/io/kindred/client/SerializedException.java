@@ -23,6 +23,7 @@ record SerializedException(
     String endpoint,
     Conflict conflict,
     boolean undecodable,
+    boolean applied,
     Map<String, KindredException> failed,
     StackTraceElement[] stackTrace,
     Throwable cause,
@@ -43,6 +44,7 @@ record SerializedException(
         error.endpoint(),
         error instanceof ConflictException conflict ? Conflict.of(conflict) : null,
         error instanceof DecodeException,
+        error instanceof AppliedException,
         error instanceof BulkWriteException bulk ? bulk.failed() : null,
         error.getStackTrace(),
         copy(error.getCause(), CAUSES_MAX),
@@ -70,6 +72,9 @@ record SerializedException(
     Optional<ErrorDetail> restored = Optional.ofNullable(detail).map(Detail::restore);
     if (undecodable) {
       return new DecodeException(message, cause);
+    }
+    if (applied) {
+      return new AppliedException(message, code, cause);
     }
     if (failed != null) {
       return new BulkWriteException(message, outcome, failed);

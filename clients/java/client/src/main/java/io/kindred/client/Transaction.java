@@ -4,6 +4,7 @@ import io.kindred.v1.Change;
 import io.kindred.v1.CounterBound;
 import io.kindred.v1.KeyValueServiceGrpc;
 import io.kindred.v1.TransactRequest;
+import io.kindred.v1.TransactResponse;
 import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
@@ -208,6 +209,40 @@ public final class Transaction<K, V> {
    * @return whether the transaction was applied
    */
   public CompletableFuture<TransactionResult> commitAsync() {
+    return send(TransactionResult::of);
+  }
+
+  /**
+   * Like {@link #commit()}, but also returns the new count of each counter that the transaction
+   * changed. The counts leave out the keys that you may not read.
+   *
+   * @return the result, and the counts in order
+   */
+  public Returned<TransactionResult, List<NewCount>> commitWithCounts() {
+    return Blocking.call(this::commitWithCountsAsync);
+  }
+
+  /**
+   * Runs the transaction asynchronously. See {@link #commitWithCounts()}.
+   *
+   * @return the result, and the counts in order
+   */
+  public CompletableFuture<Returned<TransactionResult, List<NewCount>>> commitWithCountsAsync() {
+    List<io.kindred.v1.Mutation> mutations = request.build().getMutationsList();
+    Function<io.kindred.v1.NewCount, NewCount> named =
+        count ->
+            new NewCount(
+                Responses.key(mutations.get(count.getMutation()).getUpdate().getKey()),
+                List.copyOf(count.getPathList()),
+                count.getValue());
+    return send(
+        response ->
+            new Returned<>(
+                TransactionResult.of(response),
+                response.getCountsList().stream().map(named).toList()));
+  }
+
+  private <T> CompletableFuture<T> send(Function<TransactResponse, T> decode) {
     isNewlyAttached = false;
     RequestId id = options.requestId().orElseGet(RequestId::forTransaction);
     lock.ifPresent(held -> request.setLease(held.leaseFor(request.getMutationsList())));
@@ -223,7 +258,7 @@ public final class Transaction<K, V> {
             Requests::asRetry,
             Optional.ofNullable(firstWritten),
             engine.newWrite(id).resent(isResent),
-            TransactionResult::of)
+            decode)
         .start();
   }
 

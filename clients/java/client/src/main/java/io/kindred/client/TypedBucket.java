@@ -2,21 +2,20 @@ package io.kindred.client;
 
 import io.grpc.Status;
 import java.time.Duration;
-import java.util.AbstractMap.SimpleImmutableEntry;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Collection;
-import java.util.Comparator;
+import java.util.Collections;
 import java.util.Deque;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Function;
+import java.util.function.Supplier;
 
 /**
  * A bucket with string keys and values of one type.
@@ -38,7 +37,7 @@ import java.util.function.Function;
  *
  * @param <T> the value type
  */
-public final class TypedBucket<T> {
+public final class TypedBucket<T> extends TypedRanges<T> {
 
   /** A batch must finish within one timeout, so it stays well below the server's 1,000 keys. */
   private static final int BATCH_KEYS_MAX = 250;
@@ -50,20 +49,16 @@ public final class TypedBucket<T> {
   /** Concurrent writes can create new siblings between a merge and the next touch. */
   private static final int TOUCHES_MAX = 3;
 
-  private final KindredClient client;
-  private final String name;
-  private final ValueCodec<T> codec;
-  private final Optional<TypedResolver<T>> resolver;
-
   /** The client's defaults, without the options that would hide siblings or data. */
   private final ReadOptions read;
 
   TypedBucket(
       KindredClient client, String name, ValueCodec<T> codec, Optional<TypedResolver<T>> resolver) {
-    this.client = client;
-    this.name = Objects.requireNonNull(name, "name");
-    this.codec = Objects.requireNonNull(codec, "codec");
-    this.resolver = resolver;
+    this(new TypedValues<>(client, name, codec, resolver), false);
+  }
+
+  private TypedBucket(TypedValues<T> values, boolean isUngrouped) {
+    super(values, isUngrouped);
     this.read = client.async().defaultRead().withAllVersions();
   }
 
@@ -74,7 +69,18 @@ public final class TypedBucket<T> {
    * @return a copy of this bucket with the new resolver
    */
   public TypedBucket<T> withResolver(TypedResolver<T> merge) {
-    return new TypedBucket<>(client, name, codec, Optional.of(merge));
+    return new TypedBucket<>(
+        new TypedValues<>(client, name(), codec(), Optional.of(merge)), isUngrouped);
+  }
+
+  /**
+   * Leaves the keys in the bucket's groups out of listings, watches, mirrors, deletions and reverts
+   * of all keys.
+   *
+   * @return a copy of this bucket with the new setting
+   */
+  public TypedBucket<T> ungrouped() {
+    return new TypedBucket<>(values, true);
   }
 
   /**
@@ -83,7 +89,7 @@ public final class TypedBucket<T> {
    * @return the bucket's name, or {@code bucket/group}
    */
   public String name() {
-    return name;
+    return values.name();
   }
 
   /**
@@ -92,7 +98,7 @@ public final class TypedBucket<T> {
    * @return the codec that converts this bucket's values
    */
   public ValueCodec<T> codec() {
-    return codec;
+    return values.codec();
   }
 
   /**
@@ -102,7 +108,7 @@ public final class TypedBucket<T> {
    * @return the value, or empty if the key is absent
    */
   public Optional<T> get(String key) {
-    return valueOf(key(key), client.get(key(key), read));
+    return values.valueOf(key(key), client.get(key(key), read));
   }
 
   /**
@@ -115,9 +121,9 @@ public final class TypedBucket<T> {
     GetResult found = client.get(key(key), read.toBuilder().omitData(true).build());
     // Unlike a typed resolver, the client's resolver can pick a deletion.
     if (found instanceof GetResult.Conflict
-        && resolver.isEmpty()
+        && values.resolver().isEmpty()
         && client.async().resolver(key(key)).isPresent()) {
-      return storedOf(key(key), client.get(key(key), read)).isPresent();
+      return values.storedOf(key(key), client.get(key(key), read)).isPresent();
     }
     return !(found instanceof GetResult.Absent);
   }
@@ -130,25 +136,25 @@ public final class TypedBucket<T> {
    */
   public List<Optional<T>> getMany(List<String> keys) {
     List<Key> all = keys.stream().map(this::key).toList();
-    List<Optional<T>> values = new ArrayList<>(all.size());
+    List<Optional<T>> found = new ArrayList<>(all.size());
     Deque<CompletableFuture<List<BatchItem<GetResult>>>> inFlight = new ArrayDeque<>();
     int sent = 0;
     try {
-      while (values.size() < all.size()) {
+      while (found.size() < all.size()) {
         while (sent < all.size() && inFlight.size() < BATCHES_IN_FLIGHT_MAX) {
           int end = Math.min(all.size(), sent + BATCH_KEYS_MAX);
           inFlight.add(client.async().batchGet(all.subList(sent, end), read));
           sent = end;
         }
         for (BatchItem<GetResult> item : Blocking.await(inFlight.element())) {
-          values.add(valueOf(all.get(values.size()), item.orThrow()));
+          found.add(values.valueOf(all.get(found.size()), item.orThrow()));
         }
         inFlight.remove();
       }
     } finally {
       inFlight.forEach(batch -> batch.cancel(true));
     }
-    return List.copyOf(values);
+    return List.copyOf(found);
   }
 
   /**
@@ -165,7 +171,7 @@ public final class TypedBucket<T> {
 
   private Snapshot<T> snapshotOf(KeyState state) {
     return new Snapshot<>(
-        storedOf(state).map(stored -> decode(state.key(), stored)),
+        values.storedOf(state).map(stored -> values.decode(state.key(), stored)),
         state.result().orElse(null) instanceof GetResult.Found found
             ? Condition.revision(found.revision().orElseThrow())
             : Condition.absent());
@@ -177,7 +183,7 @@ public final class TypedBucket<T> {
    * @return an empty transaction
    */
   public Transaction<String, T> transaction() {
-    return new Transaction<>(client.async().engine(), this::key, this::encode);
+    return new Transaction<>(client.async().engine(), this::key, values::encode);
   }
 
   /**
@@ -187,7 +193,7 @@ public final class TypedBucket<T> {
    * @param value the value to store
    */
   public void put(String key, T value) {
-    client.put(key(key), encode(value), BlindWrite.OVERWRITE);
+    client.put(key(key), values.encode(value), BlindWrite.OVERWRITE);
   }
 
   /**
@@ -198,7 +204,7 @@ public final class TypedBucket<T> {
    * @param ttl the time until the value expires
    */
   public void put(String key, T value, Duration ttl) {
-    client.put(key(key), encode(value), OVERWRITE.withExpiry(Expiry.after(ttl)));
+    client.put(key(key), values.encode(value), OVERWRITE.withExpiry(Expiry.after(ttl)));
   }
 
   /**
@@ -225,7 +231,7 @@ public final class TypedBucket<T> {
   }
 
   private boolean putIf(ConditionalWrites absent, Key key, T value) {
-    ConditionalResult result = absent.put(key, encode(value));
+    ConditionalResult result = absent.put(key, values.encode(value));
     if (result instanceof ConditionalResult.NotApplied rejected
         && rejected.outcome() == WriteOutcome.UNKNOWN) {
       throw new KindredException(
@@ -260,7 +266,7 @@ public final class TypedBucket<T> {
   private void putMany(Map<String, ? extends T> entries, PutOptions options) {
     Map<String, Mutation> puts = new LinkedHashMap<>();
     entries.forEach(
-        (key, value) -> puts.put(key, new Mutation.Put(key(key), encode(value), options)));
+        (key, value) -> puts.put(key, new Mutation.Put(key(key), values.encode(value), options)));
     BulkWrite.run(client, puts);
   }
 
@@ -283,9 +289,28 @@ public final class TypedBucket<T> {
    * @return false if the key is absent
    */
   public boolean touch(String key, Expiry expiry) {
+    return touchMerged(key, () -> client.touch(key(key), expiry))
+        .filter(TouchResult::applied)
+        .isPresent();
+  }
+
+  /**
+   * Like {@link #touch(String, Expiry)}, but returns the value.
+   *
+   * @param key the key
+   * @param expiry a TTL, an absolute time, or {@link Expiry#never()}
+   * @return the value, or empty if the key is absent
+   */
+  public Optional<T> getAndTouch(String key, Expiry expiry) {
+    return touchMerged(key, () -> client.getAndTouch(key(key), expiry, TouchOptions.DEFAULT))
+        .flatMap(touched -> values.returned(key(key), touched.value()));
+  }
+
+  /** Returns empty if merging the key's siblings has left it without a value. */
+  private <R> Optional<R> touchMerged(String key, Supplier<R> touch) {
     for (int touches = 1; ; touches++) {
       try {
-        return client.touch(key(key), expiry).applied();
+        return Optional.of(touch.get());
       } catch (KindredException e) {
         boolean hasSiblings =
             e.reason() == ErrorReason.CONFLICT && e.outcome() == WriteOutcome.NOT_APPLIED;
@@ -295,7 +320,7 @@ public final class TypedBucket<T> {
       }
       try {
         if (mergeSiblings(key(key)).isEmpty()) {
-          return false;
+          return Optional.empty();
         }
       } catch (ConflictException e) {
         // Only the merge was applied, so its error must not be reported as that of the touch.
@@ -313,7 +338,8 @@ public final class TypedBucket<T> {
   private Optional<Value> mergeSiblings(Key key) {
     AtomicBoolean wasMerged = new AtomicBoolean();
     Optional<Resolver> observed =
-        resolverOf(key, true)
+        values
+            .resolverOf(key, true)
             .map(
                 merge ->
                     versions -> {
@@ -338,6 +364,33 @@ public final class TypedBucket<T> {
   }
 
   /**
+   * Deletes a key and returns its value. In a linearizable bucket, exactly one of several
+   * concurrent callers gets the value. If the value can't be decoded or resolved, the delete is
+   * {@linkplain KindredException#applied() still applied}.
+   *
+   * @param key the key
+   * @return the value, or empty if the key was absent
+   */
+  public Optional<T> take(String key) {
+    return remove(key, DeleteFlag.RETURN_PREVIOUS)
+        .previous()
+        .flatMap(state -> values.returned(key(key), state));
+  }
+
+  /**
+   * Deletes a key and erases its history.
+   *
+   * @param key the key
+   */
+  public void purge(String key) {
+    remove(key, DeleteFlag.PURGE);
+  }
+
+  private DeleteResult remove(String key, DeleteFlag flag) {
+    return client.remove(key(key), DeleteOptions.replacing(BlindWrite.OVERWRITE), flag);
+  }
+
+  /**
    * Deletes any number of keys, but not atomically. The timeout applies to each batch.
    *
    * @param keys the keys, which may repeat
@@ -355,7 +408,7 @@ public final class TypedBucket<T> {
    * new key gets the bucket's default TTL. In a linearizable bucket, the update is atomic. In a
    * siblings bucket, concurrent updates create siblings, which the resolver merges. The function
    * and the resolver run on the calling thread. With a JSON codec, the value keeps the fields that
-   * its type doesn't know, except in the array items that the function changes.
+   * its type doesn't know, or the update fails with FAILED_PRECONDITION.
    *
    * @param key the key
    * @param change computes the new value from the current one; called again only if the previous
@@ -383,13 +436,15 @@ public final class TypedBucket<T> {
     AtomicReference<Value> written = new AtomicReference<>();
     Update.Step step =
         current -> {
-          Value changed = encode(change.apply(current.map(stored -> decode(key, stored))));
-          written.set(UnknownFields.keep(codec, changed, current.stream().toList()));
+          Value changed =
+              values.encode(change.apply(current.map(stored -> values.decode(key, stored))));
+          written.set(UnknownFields.keep(codec(), changed, current.stream().toList()));
           return Update.put(written.get());
         };
     // The result has no value if another client deleted the key right after the write.
-    return decode(
-        key, runUpdate(key, step, expiry, resolverOf(key, true)).value().orElseGet(written::get));
+    return values.decode(
+        key,
+        runUpdate(key, step, expiry, values.resolverOf(key, true)).value().orElseGet(written::get));
   }
 
   private UpdateResult runUpdate(
@@ -403,201 +458,49 @@ public final class TypedBucket<T> {
   }
 
   /**
-   * Lists the keys that start with a prefix, and their values. Only key groups are ordered.
+   * Returns who changed a key, when, and to what. The bucket must keep a {@linkplain
+   * BucketSettings#withHistory history}.
    *
-   * @param prefix the prefix, or empty for all keys
-   * @return the entries
+   * @param key the key
+   * @param limit the maximum number of entries, or 0 for all
+   * @return the newest entries; one that can't be decoded has an error instead of a value
    */
-  public TypedIteration<Map.Entry<String, T>> list(String prefix) {
-    return new TypedIteration<>(
-        client.scan(KeyRange.prefix(name, prefix)).withValues(),
-        state -> storedOf(state).map(stored -> entryOf(state.key(), stored)));
-  }
-
-  private Map.Entry<String, T> entryOf(Key key, Value stored) {
-    return new SimpleImmutableEntry<>(key.key().toUtf8(), decode(key, stored));
+  public History<T> history(String key, int limit) {
+    return client.history(key(key), limit).decoded(stored -> values.decode(key(key), stored));
   }
 
   /**
-   * Lists the keys that start with a prefix, without their values. Only key groups are ordered.
+   * Returns the value that a key had at an earlier point. Siblings need this bucket's own resolver.
    *
-   * @param prefix the prefix, or empty for all keys
-   * @return the keys
+   * @param key the key
+   * @param point the point
+   * @return the value, or empty if the key was absent
    */
-  public TypedIteration<String> keys(String prefix) {
-    return new TypedIteration<>(
-        client.scan(KeyRange.prefix(name, prefix)), key -> Optional.of(key.key().toUtf8()));
+  public Optional<T> getAt(String key, Point point) {
+    List<Value> stored = new ArrayList<>();
+    client
+        .historyAt(key(key), point)
+        .entries()
+        .forEach(entry -> entry.value().ifPresent(stored::add));
+    Collections.reverse(stored);
+    return stored.size() > 1
+        ? Optional.ofNullable(values.resolve(key(key), stored))
+        : stored.stream().findAny().map(value -> values.decode(key(key), value));
   }
 
   /**
-   * Deletes the keys that start with a prefix, and waits until the server has finished. The
-   * deletion is not atomic, and it continues on the server if you interrupt this call. A key that
-   * is written during the call may survive.
+   * Restores an earlier state of a key. The revert is a new write, and never replaces a change that
+   * it hasn't read.
    *
-   * @param prefix the prefix, which must not be empty
-   * @return the number of deleted keys
-   * @throws KindredException if some keys could not be deleted
+   * @param key the key
+   * @param options the point to restore, or {@link RevertOptions#DEFAULT} to undo the latest write
+   * @return RESTORED, DELETED or UNCHANGED
    */
-  public long deletePrefix(String prefix) {
-    return deleteRange(prefix, false);
-  }
-
-  /**
-   * Like {@link #deletePrefix}, but works at LOCAL_QUORUM instead of EACH_QUORUM. Writes that
-   * haven't arrived from other regions survive the deletion.
-   *
-   * @param prefix the prefix, which must not be empty
-   * @return the number of deleted keys
-   */
-  public long deletePrefixLocally(String prefix) {
-    return deleteRange(prefix, true);
-  }
-
-  private long deleteRange(String prefix, boolean local) {
-    return RangeDeletion.ofPrefix(client.async().engine(), name, prefix, local).deleted();
-  }
-
-  /**
-   * Deletes every key that {@link #list} can return, in the same way as {@link #deletePrefix}.
-   *
-   * @return the number of deleted keys
-   */
-  public long deleteAll() {
-    return RangeDeletion.run(client.async().engine(), KeyRange.all(name), false).deleted();
-  }
-
-  /**
-   * Deletes every key in the same way as {@link #deletePrefixLocally}.
-   *
-   * @return the number of deleted keys
-   */
-  public long deleteAllLocally() {
-    return RangeDeletion.run(client.async().engine(), KeyRange.all(name), true).deleted();
-  }
-
-  /**
-   * Watches the keys that start with a prefix. The watch starts when you iterate over it, and its
-   * first {@link TypedEvent.Synced} event confirms that it has started.
-   *
-   * @param prefix the prefix, or empty for all keys
-   * @return the events, which continue until you close the iteration
-   */
-  public TypedIteration<TypedEvent<T>> watch(String prefix) {
-    return new TypedIteration<>(
-        client.watch(KeyRange.prefix(name, prefix)), event -> Optional.of(eventOf(event)));
-  }
-
-  /**
-   * Like {@link #watch(String)}, with a consistency level. See {@link Watch#at}.
-   *
-   * @param prefix the prefix, or empty for all keys
-   * @param level the consistency level
-   * @return the events, which continue until you close the iteration
-   */
-  public TypedIteration<TypedEvent<T>> watch(String prefix, Consistency level) {
-    return new TypedIteration<>(
-        client.watch(KeyRange.prefix(name, prefix)).at(level),
-        event -> Optional.of(eventOf(event)));
-  }
-
-  /**
-   * Like {@link #watch(String)}, but delivers the current values first, and reports a key as
-   * deleted when it expires. See {@link Watch#reportingExpiry}.
-   *
-   * @param prefix the prefix, or empty for all keys
-   * @return the events, which continue until you close the iteration
-   */
-  public TypedIteration<TypedEvent<T>> watchWithExpiry(String prefix) {
-    return new TypedIteration<>(
-        client.watch(KeyRange.prefix(name, prefix)).reportingExpiry(),
-        event -> Optional.of(eventOf(event)));
-  }
-
-  private TypedEvent<T> eventOf(WatchEvent event) {
-    if (event instanceof WatchEvent.Change change) {
-      String key = change.state().key().key().toUtf8();
-      try {
-        Optional<Value> stored = storedOf(change.state());
-        return stored.isPresent()
-            ? new TypedEvent.Changed<>(
-                key, decode(change.state().key(), stored.get()), change.replayed())
-            : new TypedEvent.Deleted<>(key, change.replayed());
-      } catch (DecodeException | ConflictException e) {
-        return new TypedEvent.Unreadable<>(key, e);
-      }
-    }
-    return event instanceof WatchEvent.Synced ? new TypedEvent.Synced<>() : new TypedEvent.Gap<>();
+  public RevertOutcome revert(String key, RevertOptions options) {
+    return client.revert(key(key), options);
   }
 
   private Key key(String key) {
-    return Key.of(name, key);
-  }
-
-  private Optional<Value> storedOf(KeyState state) {
-    if (state.result().isEmpty()) {
-      throw new DecodeException(
-          state.key() + " holds a CRDT: read it with counter, set or another data type method",
-          null);
-    }
-    return storedOf(state.key(), state.result().get());
-  }
-
-  private Optional<T> valueOf(Key key, GetResult result) {
-    return storedOf(key, result).map(value -> decode(key, value));
-  }
-
-  private Optional<Value> storedOf(Key key, GetResult result) {
-    return result.fold(
-        found -> Optional.of(found.value()),
-        conflict ->
-            resolverOf(key, false)
-                .orElseThrow(() -> unresolved(key, conflict))
-                .resolve(conflict.versions()),
-        absent -> Optional.empty());
-  }
-
-  private Optional<Resolver> resolverOf(Key key, boolean writes) {
-    if (resolver.isEmpty()) {
-      return client.async().resolver(key);
-    }
-    return Optional.of(
-        versions -> {
-          List<Value> stored =
-              versions.stream()
-                  .sorted(Comparator.comparing(Version::writtenAt).thenComparing(Version::dot))
-                  .flatMap(version -> version.value().stream())
-                  .toList();
-          List<T> siblings = stored.stream().map(value -> decode(key, value)).toList();
-          Value merged = encode(resolver.get().resolve(siblings));
-          return Optional.of(writes ? UnknownFields.keep(codec, merged, stored) : merged);
-        });
-  }
-
-  private static ConflictException unresolved(Key key, GetResult.Conflict conflict) {
-    return new ConflictException(
-        key
-            + ": the key holds "
-            + conflict.versions().size()
-            + " versions, and there is no resolver: set one with withResolver",
-        false,
-        WriteOutcome.NONE,
-        conflict.versions(),
-        conflict.context(),
-        Optional.empty(),
-        1,
-        "",
-        null);
-  }
-
-  private Value encode(T value) {
-    return codec.encode(value);
-  }
-
-  private T decode(Key key, Value stored) {
-    try {
-      return codec.decode(stored);
-    } catch (RuntimeException e) {
-      throw new DecodeException("cannot decode " + key + ": " + e.getMessage(), e);
-    }
+    return values.key(key);
   }
 }

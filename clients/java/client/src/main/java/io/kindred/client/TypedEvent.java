@@ -13,7 +13,7 @@ public sealed interface TypedEvent<T> {
    * @param <T> the value type
    * @param key the key
    * @param value the value, with any siblings resolved
-   * @param replayed true if the change was resent, so you may already have seen a newer state
+   * @param replayed true if the change was resent, so you may already have seen it
    */
   record Changed<T>(String key, T value, boolean replayed) implements TypedEvent<T> {}
 
@@ -22,7 +22,7 @@ public sealed interface TypedEvent<T> {
    *
    * @param <T> the value type
    * @param key the key
-   * @param replayed true if the change was resent, so you may already have seen a newer state
+   * @param replayed true if the change was resent, so you may already have seen it
    */
   record Deleted<T>(String key, boolean replayed) implements TypedEvent<T> {}
 

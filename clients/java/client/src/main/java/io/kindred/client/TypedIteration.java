@@ -1,10 +1,13 @@
 package io.kindred.client;
 
+import com.google.protobuf.ByteString;
+import java.time.Instant;
 import java.util.ArrayDeque;
 import java.util.Iterator;
 import java.util.NoSuchElementException;
 import java.util.Optional;
 import java.util.Queue;
+import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
@@ -23,12 +26,15 @@ import java.util.stream.StreamSupport;
 public final class TypedIteration<T> implements Iterable<T>, AutoCloseable {
 
   private final Supplier<Iterator<T>> open;
-  private final Runnable close;
+  private final ResumedIteration<?, ?> source;
+
+  /** The position before an item that has been decoded but not yet returned, or null. */
+  private ByteString held;
 
   /** Decodes the items of a source, and skips those for which {@code decode} returns empty. */
   <S> TypedIteration(ResumedIteration<?, S> source, Function<S, Optional<T>> decode) {
     this.open = () -> new Decoded<>(source.iterator(), decode);
-    this.close = source::close;
+    this.source = source;
   }
 
   /**
@@ -47,36 +53,73 @@ public final class TypedIteration<T> implements Iterable<T>, AutoCloseable {
    * @return a sequential stream; closing it closes this iteration
    */
   public Stream<T> stream() {
-    return StreamSupport.stream(spliterator(), false).onClose(close);
+    return StreamSupport.stream(spliterator(), false).onClose(this::close);
   }
 
   /** Cancels any in-flight call. If another thread is waiting for an item, its iteration ends. */
   @Override
   public void close() {
-    close.run();
+    source.close();
   }
 
-  private static final class Decoded<S, T> implements Iterator<T> {
+  /**
+   * Returns a token that resumes a listing after the last item that you have received.
+   *
+   * @return a token for {@link ListOptions#from}
+   */
+  public String resumeToken() {
+    return ResumeToken.text(held == null ? source.position() : held);
+  }
+
+  /**
+   * Sets the listener of a watch. See {@link Watch#onConnectionChange}. A listing never calls it.
+   *
+   * @param listener receives the error when the watch loses its node, and nothing when it has one
+   *     again
+   * @return this iteration
+   */
+  public TypedIteration<T> onConnectionChange(Consumer<Optional<KindredException>> listener) {
+    if (source instanceof Watch watch) {
+      watch.onConnectionChange(listener);
+    }
+    return this;
+  }
+
+  /**
+   * Returns when a watch lost its node. See {@link Watch#disconnectedSince}.
+   *
+   * @return the time, or empty if the watch is connected or this is a listing
+   */
+  public Optional<Instant> disconnectedSince() {
+    return source instanceof Watch watch ? watch.disconnectedSince() : Optional.empty();
+  }
+
+  private final class Decoded<S> implements Iterator<T> {
     /** Beyond this number of postponed exceptions, the oldest one is thrown. */
     private static final int UNREADABLE_MAX = 1000;
 
     private final Queue<KindredException> unreadable = new ArrayDeque<>();
-    private final Iterator<S> source;
+    private final Iterator<S> items;
     private final Function<S, Optional<T>> decode;
     private Optional<T> next = Optional.empty();
 
-    Decoded(Iterator<S> source, Function<S, Optional<T>> decode) {
-      this.source = source;
+    Decoded(Iterator<S> items, Function<S, Optional<T>> decode) {
+      this.items = items;
       this.decode = decode;
     }
 
     @Override
     public boolean hasNext() {
-      while (next.isEmpty() && unreadable.size() < UNREADABLE_MAX && source.hasNext()) {
+      while (next.isEmpty() && unreadable.size() < UNREADABLE_MAX && items.hasNext()) {
+        ByteString before = source.position();
         try {
-          next = decode.apply(source.next());
+          next = decode.apply(items.next());
+          held = next.isPresent() ? before : null;
         } catch (DecodeException | ConflictException e) {
           unreadable.add(e);
+        } catch (KindredException e) {
+          close();
+          throw e;
         }
       }
       if (next.isEmpty() && !unreadable.isEmpty()) {
@@ -92,6 +135,7 @@ public final class TypedIteration<T> implements Iterable<T>, AutoCloseable {
       }
       T item = next.orElseThrow();
       next = Optional.empty();
+      held = null;
       return item;
     }
   }

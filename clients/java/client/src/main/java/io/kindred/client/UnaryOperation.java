@@ -39,6 +39,9 @@ final class UnaryOperation<Q, R, T> {
       Status.DEADLINE_EXCEEDED.withDescription(
           "the call timed out behind the client's other calls");
 
+  /** A call with more bytes of values waits in the window for large calls. */
+  private static final int SMALL_BYTES_MAX = 4 << 10;
+
   private final Engine engine;
   private final MethodDescriptor<Q, R> method;
   private final Q request;
@@ -139,6 +142,10 @@ final class UnaryOperation<Q, R, T> {
     return request instanceof DeleteRequest delete
         && !delete.getContext().isEmpty()
         && delete.getOptions().getConsistency() == level;
+  }
+
+  private boolean isLarge() {
+    return Uploads.bytesOf(request) > SMALL_BYTES_MAX;
   }
 
   private void cancelCall() {
@@ -280,23 +287,25 @@ final class UnaryOperation<Q, R, T> {
                 });
         return;
       }
-      if (batchable) {
+      if (batchable || isLarge()) {
         enterWindow();
       } else {
         send(null);
       }
     }
 
-    /** Sends a batchable attempt as soon as its endpoint has room for it. */
+    /** Sends a batchable or large attempt as soon as its endpoint has room for it. */
     private void enterWindow() {
-      Batcher batcher = endpoint.batcher(engine.batching().get());
-      slot.set(batcher.window().tryEnter());
-      if (slot.get() != null || batcher.isOff()) {
+      Batcher batcher = isLarge() ? null : endpoint.batcher(engine.batching().get());
+      CallWindow window = batcher == null ? endpoint.largeCalls() : batcher.window();
+      slot.set(window.tryEnter(Uploads.bytesOf(request)));
+      if (slot.get() != null || batcher != null && batcher.isOff()) {
         send(batcher);
         return;
       }
       fetchToken();
-      CompletableFuture<CallWindow.Slot> admitted = batcher.window().await(attempts.remaining());
+      CompletableFuture<CallWindow.Slot> admitted =
+          window.await(Uploads.bytesOf(request), attempts.remaining());
       waiting = admitted;
       Context.CancellationListener listener = canceled -> admitted.complete(null);
       context.addListener(listener, Runnable::run);
@@ -330,13 +339,17 @@ final class UnaryOperation<Q, R, T> {
     private boolean isHealthy(Batcher batcher) {
       return endpoint.mayLead()
           && engine.pool().regions().allows(endpoint.address())
-          && !batcher.hasLostStream();
+          && (batcher == null || !batcher.hasLostStream());
     }
 
     /** The token may depend on the caller's thread or context, so fetch it before any wait. */
     private void fetchToken() {
       if (token.isEmpty()) {
-        token = engine.batching().get().token().map(source -> String.valueOf(source.get()));
+        token =
+            engine
+                .batching()
+                .flatMap(Batcher.Settings::token)
+                .map(source -> String.valueOf(source.get()));
       }
     }
 
@@ -346,6 +359,7 @@ final class UnaryOperation<Q, R, T> {
           key.isPresent()
               && attempts.isWrite()
               && attempts.hasMore()
+              && !isLeaseCall()
               && monitor.isUnchecked(endpoint, request);
       if (!heldBack) {
         watch();
@@ -547,6 +561,10 @@ final class UnaryOperation<Q, R, T> {
     @Override
     @SuppressWarnings("unchecked") // A batched call returns the response type of its method.
     public void succeeded(Object response) {
+      CallWindow.Slot held = slot.get();
+      if (held != null) {
+        held.succeeded();
+      }
       leave();
       endpoint.health().progressed(System.nanoTime());
       if (upload != null) {
@@ -561,6 +579,9 @@ final class UnaryOperation<Q, R, T> {
       T decoded;
       try {
         decoded = decode.apply((R) response);
+      } catch (AppliedException e) {
+        result.completeExceptionally(e);
+        return;
       } catch (RuntimeException e) {
         result.completeExceptionally(
             attempts.finallyFailed(AttemptFailure.ofDecodeError(e, endpoint.address())));

@@ -6,6 +6,7 @@ import io.kindred.client.GetResult.Conflict;
 import io.kindred.client.GetResult.Found;
 import io.kindred.v1.PutRequest;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.Comparator;
 import java.util.List;
 import java.util.Optional;
@@ -59,6 +60,7 @@ final class UpdateOperation {
   private int resolved;
   private int races;
   private long cycleStartNanos;
+  private Instant readAt;
 
   /**
    * Creates the operation without starting it.
@@ -111,6 +113,7 @@ final class UpdateOperation {
 
   private void read() {
     cycleStartNanos = System.nanoTime();
+    readAt = Instant.now();
     if (begun++ == 0) {
       deadlineNanos = cycleStartNanos + engine.timeoutIn(context).toNanos();
     }
@@ -152,11 +155,45 @@ final class UpdateOperation {
     }
     Optional<Value> next =
         update instanceof Update.Put put ? Optional.of(put.value()) : Optional.empty();
+    boolean keeps =
+        next.isPresent() && options.expiry().orElseGet(Expiry::keep) instanceof Expiry.Keep;
+    Instant keptUntil =
+        keeps && kept(state).orElse(null) instanceof Expiry.At at ? at.time() : Instant.MAX;
+    // If the time had passed before the read, the client's clock is ahead of the cluster's.
+    if (readAt.isBefore(keptUntil) && !Instant.now().isBefore(keptUntil)) {
+      read();
+      return;
+    }
     WriteOptions write = options.write().orElse(client.defaultWrite());
     run(
         () -> store(next, state, options.expiry(), begun == 1 ? write : write.anonymous()),
-        written -> written(next, written),
+        written -> {
+          if (Instant.now().isBefore(keptUntil)) {
+            written(next, written);
+          } else {
+            startOverIfExpired(next, written);
+          }
+        },
         error -> writeFailed(error, state));
+  }
+
+  /**
+   * The write has kept an expiration time that may have passed, in which case it stored nothing.
+   */
+  private void startOverIfExpired(Optional<Value> value, WriteResult written) {
+    run(
+        () -> UpdateReads.read(client, key, options, Optional.of(written.context())),
+        state -> {
+          if (state instanceof GetResult.Absent) {
+            read();
+          } else {
+            written(value, written);
+          }
+        },
+        error ->
+            fail(
+                AppliedException.of(
+                    "its value may have expired: " + error.getMessage(), error.code(), error)));
   }
 
   /**

@@ -30,7 +30,7 @@ final class Uploads {
   private long begunBytes;
   private long endedBytes;
 
-  private static int bytesOf(Object request) {
+  static int bytesOf(Object request) {
     if (request instanceof TransactRequest transaction) {
       return transaction.getSerializedSize();
     }

@@ -1,5 +1,6 @@
 package io.kindred.client;
 
+import com.google.protobuf.ByteString;
 import io.grpc.CallOptions;
 import io.grpc.stub.ClientCalls;
 import io.kindred.v1.WatchRequest;
@@ -9,6 +10,7 @@ import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
+import java.util.function.Consumer;
 
 /**
  * Streams changes to a key or a range of keys until it is closed.
@@ -23,9 +25,9 @@ import java.util.Optional;
  * }
  * }</pre>
  *
- * <p>If a node fails, the watch resumes on another node. It throws a {@link KindredException} if it
- * can't resume within the client's timeout. If you iterate over the watch again, it continues from
- * {@link #resumeToken()}.
+ * <p>The watch throws a {@link KindredException} if no node accepts it within the client's timeout.
+ * Once it has started, it reconnects until you close it, and only an error that a read wouldn't
+ * retry ends it. If you iterate over the watch again, it continues from {@link #resumeToken()}.
  */
 public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
 
@@ -33,9 +35,51 @@ public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
   private WatchRequest request;
   private Optional<Instant> completeUntil = Optional.empty();
 
+  private final WatchLink link;
+
   Watch(Engine engine, WatchRequest request) {
+    this(
+        engine,
+        request,
+        new WatchLink(
+            request.hasKey() ? request.getKey().getBucket() : request.getRange().getBucket()));
+  }
+
+  private Watch(Engine engine, WatchRequest request, WatchLink link) {
     this.engine = engine;
     this.request = request;
+    this.link = link;
+  }
+
+  private Watch with(WatchRequest.Builder changed) {
+    return new Watch(engine, changed.build(), link.copy());
+  }
+
+  /**
+   * Sets a listener for this watch, which runs on the thread that waits for an event.
+   *
+   * @param listener receives the error when the watch loses its node, and nothing when it has one
+   *     again
+   * @return this watch
+   */
+  public Watch onConnectionChange(Consumer<Optional<KindredException>> listener) {
+    link.setListener(listener);
+    return this;
+  }
+
+  /**
+   * Returns when the watch lost its node. It notices that only while a thread waits for an event.
+   * Any thread can call this method.
+   *
+   * @return the time, or empty if the watch is connected
+   */
+  public Optional<Instant> disconnectedSince() {
+    return link.disconnectedSince();
+  }
+
+  /** Makes the next stream start from the current state, without a time limit for connecting. */
+  void forgetPosition() {
+    request = request.toBuilder().clearResumeToken().build();
   }
 
   /**
@@ -44,18 +88,17 @@ public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
    * @return a new watch
    */
   public Watch includingCurrent() {
-    return new Watch(engine, request.toBuilder().setIncludeCurrent(true).build());
+    return with(request.toBuilder().setIncludeCurrent(true));
   }
 
   /**
    * Returns a copy of this watch that reports a key as absent as soon as it or its lease expires.
-   * This implies {@link #includingCurrent}, and the watch reports a gap whenever it reconnects.
+   * This implies {@link #includingCurrent}, and the watch can report a gap when it reconnects.
    *
    * @return a new watch
    */
   public Watch reportingExpiry() {
-    return new Watch(
-        engine, request.toBuilder().setIncludeCurrent(true).setReportExpiry(true).build());
+    return with(request.toBuilder().setIncludeCurrent(true).setReportExpiry(true));
   }
 
   /**
@@ -66,7 +109,7 @@ public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
    * @return a new watch
    */
   public Watch at(Consistency level) {
-    return new Watch(engine, request.toBuilder().setConsistency(Requests.level(level)).build());
+    return with(request.toBuilder().setConsistency(Requests.level(level)));
   }
 
   /**
@@ -75,7 +118,7 @@ public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
    * @return a new watch
    */
   public Watch withoutData() {
-    return new Watch(engine, request.toBuilder().setOmitData(true).build());
+    return with(request.toBuilder().setOmitData(true));
   }
 
   /**
@@ -86,8 +129,7 @@ public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
    * @return a new watch
    */
   public Watch from(String resumeToken) {
-    return new Watch(
-        engine, request.toBuilder().setResumeToken(ResumeToken.bytes(resumeToken)).build());
+    return with(request.toBuilder().setResumeToken(ResumeToken.bytes(resumeToken)));
   }
 
   /**
@@ -97,7 +139,12 @@ public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
    * @return a token for {@link #from}
    */
   public String resumeToken() {
-    return ResumeToken.text(request.getResumeToken());
+    return ResumeToken.text(position());
+  }
+
+  @Override
+  ByteString position() {
+    return request.getResumeToken();
   }
 
   /**
@@ -114,7 +161,7 @@ public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
   ResumedStream<WatchResponse> open() {
     return new ResumedStream<>(
         engine,
-        /* watch= */ true,
+        link,
         channel ->
             ClientCalls.blockingServerStreamingCall(
                 channel, WatchServiceGrpc.getWatchMethod(), CallOptions.DEFAULT, request),

@@ -7,8 +7,8 @@ public sealed interface WatchEvent {
    * A key has changed. Intermediate states may be skipped, and a state may be delivered twice.
    *
    * @param state the key's current state, including siblings; absent if the key was deleted
-   * @param replayed true if the change was resent after the watch switched replicas, so you may
-   *     already have seen a newer state
+   * @param replayed true if the watch has switched replicas, so you may already have seen this
+   *     state or a concurrent one
    */
   record Change(KeyState state, boolean replayed) implements WatchEvent {}
 

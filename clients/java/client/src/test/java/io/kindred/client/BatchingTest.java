@@ -490,12 +490,12 @@ class BatchingTest {
 
   /** Takes the window's free slots, and returns one of them. */
   private CallWindow.Slot fillWindow() {
-    CallWindow.Slot slot = batcher(node).window().tryEnter();
+    CallWindow.Slot slot = batcher(node).window().tryEnter(0);
     // The thread that ended the probe may not have widened the window yet.
     for (int taken = 1; taken < Batcher.CALLS_MAX / 2; taken++) {
-      waitUntil(() -> batcher(node).window().tryEnter() != null);
+      waitUntil(() -> batcher(node).window().tryEnter(0) != null);
     }
-    waitUntil(() -> batcher(node).window().tryEnter() == null);
+    waitUntil(() -> batcher(node).window().tryEnter(0) == null);
     return slot;
   }
 

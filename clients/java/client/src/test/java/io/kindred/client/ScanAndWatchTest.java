@@ -309,6 +309,51 @@ class ScanAndWatchTest {
   }
 
   @Test
+  void aMirrorReloadsInsteadOfApplyingAReplayedState() {
+    node.onWatch =
+        (request, observer) -> {
+          boolean isFirst = node.watches.size() == 1;
+          observer.onNext(changed(isFirst ? "2" : "3", false));
+          if (isFirst) {
+            observer.onNext(changed("1", true));
+          }
+        };
+    Mirror<Integer> mirror = client.bucket("b", Integer.class).mirror("a");
+    for (int value = 2; value != 3; value = mirror.get("a").orElseThrow()) {
+      assertEquals(2, value);
+      Thread.yield();
+    }
+    assertTrue(node.watches.get(1).getResumeToken().isEmpty());
+    mirror.close();
+    assertThrows(KindredException.class, mirror::entries);
+  }
+
+  private static WatchResponse changed(String data, boolean replayed) {
+    return WatchResponse.newBuilder()
+        .addChanges(
+            KeyChange.newBuilder()
+                .setKey(key('a'))
+                .setState(ScriptedNode.found("context", data))
+                .setReplayed(replayed))
+        .setSynced(!replayed)
+        .setResumeToken(ScriptedNode.bytes("token"))
+        .build();
+  }
+
+  @Test
+  void aTypedListResumesAtAnItemThatWasOnlyLookedAt() {
+    ScanResponse.Builder page = page("ab", "end", true).toBuilder();
+    page.getRowsBuilderList().forEach(row -> row.setResumeToken(row.getKey().getKey()));
+    node.onScan = (request, observer) -> ScriptedNode.succeed(observer, page.build());
+    try (TypedIteration<String> keys = client.bucket("b", Integer.class).keys("")) {
+      Iterator<String> iterator = keys.iterator();
+      assertEquals("a", iterator.next());
+      assertTrue(iterator.hasNext());
+      assertEquals(token("a"), keys.resumeToken());
+    }
+  }
+
+  @Test
   void aWatchEndsWhenItIsClosedInterruptedOrLosesItsClient() {
     node.onWatch =
         (request, observer) -> observer.onNext(WatchResponse.newBuilder().setSynced(true).build());

@@ -9,9 +9,11 @@ import com.google.gson.JsonPrimitive;
 import com.google.gson.reflect.TypeToken;
 import io.kindred.client.BucketSettings;
 import io.kindred.client.BulkWriteException;
+import io.kindred.client.Child;
 import io.kindred.client.DeletePrefixResult;
 import io.kindred.client.KindredClient;
 import io.kindred.client.KindredException;
+import io.kindred.client.ListOptions;
 import io.kindred.client.TypedBucket;
 import io.kindred.client.ValueCodec;
 import java.nio.charset.StandardCharsets;
@@ -44,14 +46,28 @@ final class Buckets {
       settings =
           settings.withDefaultTtl(Duration.ofMillis(request.get("defaultTtlMs").getAsLong()));
     }
+    if (request.has("history")) {
+      settings = settings.withHistory(request.get("history").getAsInt());
+    }
+    if (request.has("historyMs")) {
+      settings = settings.withHistoryAge(Duration.ofMillis(request.get("historyMs").getAsLong()));
+    }
     JsonObject json = new JsonObject();
     json.addProperty("created", client.ensureBucket(Json.text(request, "bucket"), settings));
     return json;
   }
 
   static JsonObject deletePrefix(KindredClient client, JsonObject request) {
-    DeletePrefixResult result =
-        client.deletePrefix(Json.text(request, "bucket"), Json.content(request, "prefix").toUtf8());
+    DeletePrefixResult result;
+    if (Json.flag(request, "all")) {
+      result = new DeletePrefixResult(bucket(client, request).deleteAll(), 0);
+    } else if (Json.text(request, "op").equals("deleteRange")) {
+      result = client.deleteRange(Iterations.range(request));
+    } else {
+      result =
+          client.deletePrefix(
+              Json.text(request, "bucket"), Json.content(request, "prefix").toUtf8());
+    }
     JsonObject json = new JsonObject();
     json.addProperty("deleted", result.deleted());
     json.addProperty("skipped", result.skipped());
@@ -95,13 +111,18 @@ final class Buckets {
     return json;
   }
 
-  private static JsonObject withStrings(KindredClient client, JsonObject request) {
+  private static TypedBucket<List<String>> bucket(KindredClient client, JsonObject request) {
     TypedBucket<List<String>> bucket = client.bucket(Json.text(request, "bucket"), STRINGS);
     if (Json.text(request, "resolver").equals("union")) {
       bucket =
           bucket.withResolver(
               siblings -> siblings.stream().flatMap(List::stream).distinct().sorted().toList());
     }
+    return Json.flag(request, "ungrouped") ? bucket.ungrouped() : bucket;
+  }
+
+  private static JsonObject withStrings(KindredClient client, JsonObject request) {
+    TypedBucket<List<String>> bucket = bucket(client, request);
     String key = Json.content(request, "key").toUtf8();
     String prefix = Json.content(request, "prefix").toUtf8();
     JsonObject json = new JsonObject();
@@ -122,11 +143,38 @@ final class Buckets {
       case "putMany", "deleteMany" -> json.add("failed", writeMany(bucket, request));
       case "update" ->
           json.add("value", strings(bucket.update(key, current -> appended(current, request))));
-      case "list" ->
-          json.add("entries", Json.array(bucket.list(prefix).stream().toList(), Buckets::entry));
+      case "list" -> {
+        var listed = bucket.list(listOptions(prefix, request));
+        json.add("entries", Json.array(listed.stream().toList(), Buckets::entry));
+        json.addProperty("resumeToken", listed.resumeToken());
+      }
+      case "children" ->
+          json.add(
+              "children", Json.array(bucket.children(prefix).stream().toList(), Buckets::child));
+      case "take" -> json.add("value", value(bucket.take(key)));
+      case "getAndTouch" ->
+          json.add(
+              "value", value(bucket.getAndTouch(key, Arguments.expiry(request).orElseThrow())));
+      case "getAt" -> json.add("value", value(bucket.getAt(key, Histories.point(request, "at"))));
       case "deletePrefix" -> json.addProperty("deleted", bucket.deletePrefix(prefix));
       default -> throw new UnsupportedOperationException("unknown method " + request.get("method"));
     }
+    return json;
+  }
+
+  private static ListOptions listOptions(String prefix, JsonObject request) {
+    ListOptions options =
+        ListOptions.prefix(prefix)
+            .withStart(Json.content(request, "start").toUtf8())
+            .withEnd(Json.content(request, "end").toUtf8());
+    options = request.has("limit") ? options.withLimit(request.get("limit").getAsLong()) : options;
+    options = Json.flag(request, "reverse") ? options.reversed() : options;
+    return request.has("resumeToken") ? options.from(Json.text(request, "resumeToken")) : options;
+  }
+
+  private static JsonElement child(Child child) {
+    JsonObject json = Iterations.key(child.key());
+    json.addProperty("folder", child.isFolder());
     return json;
   }
 
@@ -173,7 +221,7 @@ final class Buckets {
     return json;
   }
 
-  private static JsonElement key(String key) {
+  static JsonElement key(String key) {
     return Json.base64(key.getBytes(StandardCharsets.UTF_8));
   }
 

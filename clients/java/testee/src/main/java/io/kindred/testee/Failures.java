@@ -16,7 +16,7 @@ final class Failures {
     json.addProperty("message", error.getMessage());
     // The suite expects no reason if there is no error detail.
     json.addProperty("reason", error.detail().isPresent() ? error.reason().name() : "");
-    json.addProperty("outcome", error.outcome().name());
+    json.addProperty("outcome", error.applied() ? "APPLIED" : error.outcome().name());
     json.addProperty("safeToRetry", error.safeToRetry());
     json.addProperty("attempts", error.attempts());
     json.addProperty("hasDetail", error.detail().isPresent());

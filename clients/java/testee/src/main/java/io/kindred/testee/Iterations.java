@@ -3,6 +3,7 @@ package io.kindred.testee;
 import com.google.gson.JsonArray;
 import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
+import io.kindred.client.Child;
 import io.kindred.client.Key;
 import io.kindred.client.KeyRange;
 import io.kindred.client.KeyState;
@@ -22,6 +23,7 @@ import java.util.function.Supplier;
 final class Iterations {
 
   private final Map<String, Iteration<?>> iterations = new ConcurrentHashMap<>();
+  private final Map<String, Watch> watches = new ConcurrentHashMap<>();
 
   /** One scan or watch, and the items that it has produced so far. */
   private record Iteration<T>(
@@ -57,6 +59,9 @@ final class Iterations {
     if (request.has("values")) {
       Scan<KeyState> values = scan.withValues();
       begin("scan", request, values, Iterations::state, values::resumeToken, values::close);
+    } else if (request.has("delimiter")) {
+      Scan<Child> level = scan.children(Json.text(request, "delimiter"));
+      begin("scan", request, level, Iterations::child, level::resumeToken, level::close);
     } else {
       begin("scan", request, scan, Iterations::key, scan::resumeToken, scan::close);
     }
@@ -69,6 +74,7 @@ final class Iterations {
     watch = request.has("includeCurrent") ? watch.includingCurrent() : watch;
     watch = request.has("reportExpiry") ? watch.reportingExpiry() : watch;
     watch = request.has("resumeToken") ? watch.from(Json.text(request, "resumeToken")) : watch;
+    watches.put(Json.text(request, "watch"), watch);
     begin("watch", request, watch, Iterations::event, watch::resumeToken, watch::close);
     return new JsonObject();
   }
@@ -103,6 +109,21 @@ final class Iterations {
     return named(request).take(count);
   }
 
+  JsonObject connected(JsonObject request) {
+    JsonObject json = new JsonObject();
+    json.addProperty(
+        "connected", watches.get(Json.text(request, "watch")).disconnectedSince().isEmpty());
+    return json;
+  }
+
+  static JsonObject groups(KindredClient client, JsonObject request) {
+    JsonArray groups = new JsonArray();
+    client.groups(Json.text(request, "bucket")).forEach(groups::add);
+    JsonObject json = new JsonObject();
+    json.add("groups", groups);
+    return json;
+  }
+
   JsonObject leave(JsonObject request) {
     named(request).close().run();
     return new JsonObject();
@@ -118,12 +139,15 @@ final class Iterations {
     return json;
   }
 
-  private static KeyRange range(JsonObject request) {
-    return new KeyRange(
-        Json.text(request, "bucket"),
-        Json.content(request, "prefix"),
-        Json.content(request, "start"),
-        Json.content(request, "end"));
+  static KeyRange range(JsonObject request) {
+    KeyRange range =
+        new KeyRange(
+            Json.text(request, "bucket"),
+            Json.content(request, "prefix"),
+            Json.content(request, "start"),
+            Json.content(request, "end"));
+    boolean isWhole = range.equals(KeyRange.all(range.bucket()));
+    return isWhole && Json.flag(request, "ungrouped") ? KeyRange.ungrouped(range.bucket()) : range;
   }
 
   private static JsonObject event(WatchEvent event) {
@@ -142,13 +166,24 @@ final class Iterations {
     if (state.merged().isPresent()) {
       json.addProperty("state", "MERGED");
     }
-    json.add("key", Json.base64(state.key().key().toByteArray()));
+    json.asMap().putAll(key(state.key()).asMap());
     return json;
   }
 
-  private static JsonObject key(Key key) {
+  private static JsonObject child(Child child) {
+    JsonObject json = key(child.key());
+    if (child.isFolder()) {
+      json.addProperty("folder", true);
+    }
+    return json;
+  }
+
+  static JsonObject key(Key key) {
     JsonObject json = new JsonObject();
     json.add("key", Json.base64(key.key().toByteArray()));
+    if (key.bucket().contains("/")) {
+      json.addProperty("group", key.bucket().split("/", 2)[1]);
+    }
     return json;
   }
 }

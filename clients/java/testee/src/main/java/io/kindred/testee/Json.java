@@ -21,6 +21,10 @@ final class Json {
     return object.has(name) ? object.get(name).getAsString() : "";
   }
 
+  static boolean flag(JsonObject object, String name) {
+    return field(object, name).map(JsonElement::getAsBoolean).orElse(false);
+  }
+
   static Optional<JsonElement> field(JsonObject object, String name) {
     return object.has(name) && !object.get(name).isJsonNull()
         ? Optional.of(object.get(name))

@@ -5,6 +5,9 @@ import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonPrimitive;
 import io.grpc.Status;
+import io.kindred.client.DeleteFlag;
+import io.kindred.client.DeleteResult;
+import io.kindred.client.Expiry;
 import io.kindred.client.GetResult;
 import io.kindred.client.Key;
 import io.kindred.client.KeyLocation;
@@ -21,11 +24,13 @@ import io.kindred.client.Update;
 import io.kindred.client.UpdateOptions;
 import io.kindred.client.UpdateResult;
 import io.kindred.client.Value;
+import io.kindred.client.WriteOutcome;
 import io.kindred.client.WriteResult;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.Collections;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -35,6 +40,8 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.stream.IntStream;
+import java.util.stream.Stream;
 
 /** Executes requests with the client, as an application would. */
 final class Operations {
@@ -42,6 +49,7 @@ final class Operations {
   private final Map<String, KindredClient> clients = new ConcurrentHashMap<>();
   private final Map<String, KindredSession> sessions = new ConcurrentHashMap<>();
   private final Map<String, KindredPipeline> pipelines = new ConcurrentHashMap<>();
+  private final Map<String, RecordedMirror> mirrors = new ConcurrentHashMap<>();
   private final Locks locks = new Locks();
   private final Iterations iterations = new Iterations();
   private final Map<String, Adder> adders = new ConcurrentHashMap<>();
@@ -61,15 +69,21 @@ final class Operations {
         yield new JsonObject();
       }
       case "get" -> Results.get(get(request));
-      case "put" -> Results.write(put(request));
-      case "delete" -> Results.write(delete(request));
-      case "touch" ->
-          Results.touch(
-              client(request)
-                  .touch(
-                      Arguments.key(request),
-                      Arguments.expiry(request).orElseThrow(),
-                      Arguments.touch(request)));
+      case "put" ->
+          Json.flag(request, "returnPrevious") ? getAndPut(request) : Results.write(put(request));
+      case "delete" -> delete(request);
+      case "touch" -> touch(request);
+      case "history" -> Histories.history(client(request), request);
+      case "revert" -> Histories.revert(client(request), request);
+      case "revertPrefix" -> Histories.revertPrefix(client(request), request);
+      case "burst" -> burst(request);
+      case "mirror" -> {
+        mirrors.put(Json.text(request, "mirror"), RecordedMirror.load(client(request), request));
+        yield new JsonObject();
+      }
+      case "mirrored" -> mirrors.get(Json.text(request, "mirror")).read(request);
+      case "groups" -> Iterations.groups(client(request), request);
+      case "connected" -> iterations.connected(request);
       case "batchGet" -> batchGet(request);
       case "batchWrite" -> batchWrite(request);
       case "writeOutcome" -> writeOutcome(request);
@@ -115,8 +129,14 @@ final class Operations {
       case "ensureBucket" -> Buckets.ensure(client(request), request);
       case "typed" -> Buckets.typed(client(request), request);
       case "take" -> iterations.take(request);
-      case "leave" -> iterations.leave(request);
-      case "deletePrefix" -> Buckets.deletePrefix(client(request), request);
+      case "leave" -> {
+        if (!request.has("mirror")) {
+          yield iterations.leave(request);
+        }
+        mirrors.get(Json.text(request, "mirror")).mirror().close();
+        yield new JsonObject();
+      }
+      case "deletePrefix", "deleteRange" -> Buckets.deletePrefix(client(request), request);
       case "count" -> Iterations.count(client(request), request);
       default -> throw new UnsupportedOperationException("unknown op " + op);
     };
@@ -197,11 +217,72 @@ final class Operations {
         .orElseGet(() -> client(request).put(key, value, Arguments.put(request)));
   }
 
-  private WriteResult delete(JsonObject request) {
+  private JsonObject getAndPut(JsonObject request) {
+    var put =
+        client(request)
+            .getAndPut(Arguments.key(request), Arguments.value(request), Arguments.put(request));
+    JsonObject json = Results.write(put.result());
+    json.add("previous", Results.get(put.value()));
+    return json;
+  }
+
+  private JsonObject delete(JsonObject request) {
     Key key = Arguments.key(request);
-    return session(request)
-        .map(session -> session.delete(key, Arguments.delete(request)))
-        .orElseGet(() -> client(request).delete(key, Arguments.delete(request)));
+    Optional<KindredSession> session = session(request);
+    if (session.isPresent()) {
+      return Results.write(session.get().delete(key, Arguments.delete(request)));
+    }
+    DeleteFlag[] flags =
+        Stream.of(DeleteFlag.values())
+            .filter(
+                flag -> Json.flag(request, flag == DeleteFlag.PURGE ? "purge" : "returnPrevious"))
+            .toArray(DeleteFlag[]::new);
+    DeleteResult result = client(request).remove(key, Arguments.delete(request), flags);
+    JsonObject json = Results.write(result.write());
+    result.existed().ifPresent(existed -> json.addProperty("existed", existed));
+    result.previous().ifPresent(previous -> json.add("previous", Results.get(previous)));
+    return json;
+  }
+
+  private JsonObject touch(JsonObject request) {
+    Key key = Arguments.key(request);
+    Expiry expiry = Arguments.expiry(request).orElseThrow();
+    if (!Json.flag(request, "returnValue")) {
+      return Results.touch(client(request).touch(key, expiry, Arguments.touch(request)));
+    }
+    var touched = client(request).getAndTouch(key, expiry, Arguments.touch(request));
+    JsonObject json = Results.touch(touched.result());
+    json.add("current", Results.get(touched.value()));
+    return json;
+  }
+
+  private JsonObject burst(JsonObject request) {
+    Value value = Value.of(new byte[request.get("valueBytes").getAsInt()]);
+    String prefix = Json.content(request, "prefix").toUtf8();
+    List<CompletableFuture<WriteResult>> puts =
+        IntStream.range(0, request.get("count").getAsInt())
+            .mapToObj(
+                at ->
+                    client(request)
+                        .async()
+                        .put(Key.of(Json.text(request, "bucket"), prefix + at), value))
+            .toList();
+    List<WriteOutcome> outcomes =
+        puts.stream()
+            .map(
+                put ->
+                    put.handle(
+                            (done, error) ->
+                                error == null
+                                    ? WriteOutcome.NONE
+                                    : ((KindredException) error).outcome())
+                        .join())
+            .toList();
+    JsonObject json = new JsonObject();
+    json.addProperty("succeeded", Collections.frequency(outcomes, WriteOutcome.NONE));
+    json.addProperty("notApplied", Collections.frequency(outcomes, WriteOutcome.NOT_APPLIED));
+    json.addProperty("unknown", Collections.frequency(outcomes, WriteOutcome.UNKNOWN));
+    return json;
   }
 
   private JsonObject batchGet(JsonObject request) {

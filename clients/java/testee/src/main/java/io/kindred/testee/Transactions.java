@@ -49,8 +49,10 @@ final class Transactions {
         default -> place = Json.text(action, "bucket");
       }
     }
-    TransactionResult result = transaction.commit();
+    var committed = transaction.commitWithCounts();
+    TransactionResult result = committed.result();
     JsonObject json = new JsonObject();
+    json.add("counts", Json.array(committed.value(), one -> Json.number(one.count())));
     json.addProperty("applied", result.applied());
     json.addProperty("failedCheck", result.failedCheck().orElse(-1));
     json.add("revisions", Json.array(result.revisions(), JsonPrimitive::new));
