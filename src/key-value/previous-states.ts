@@ -3,11 +3,11 @@
  * would be wrong, because the first attempt has already changed it.
  */
 
-import { RecentMap } from '../core/recent-map.ts';
 import { type Dot, dotText } from '../core/causality/clocks.ts';
 import { OperationError } from '../core/failure.ts';
 import { type HistoryHolder, historyIn } from '../core/history/merge-history.ts';
 import { retryWindowMs } from '../core/linearizable/request-history.ts';
+import { RecentMap } from '../core/recent-map.ts';
 import type { Env } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
 import { GetResponse } from '../gen/kindred/v1/kv.ts';

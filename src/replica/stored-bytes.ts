@@ -8,12 +8,11 @@
  * it counts until `transaction/quota-sweep.ts` finds out.
  */
 
-import { historyIn } from '../core/history/merge-history.ts';
-import { historyOfEncoded } from '../core/linearizable/shown-record.ts';
 import type { NodeContext } from '../context/node-context.ts';
 import type { ClusterTime } from '../core/causality/cluster-time.ts';
 import { deathOfEncoded } from '../core/causality/record-death.ts';
 import type { Death } from '../core/crdt/typed-state.ts';
+import { historyIn } from '../core/history/merge-history.ts';
 import type { PartitionId } from '../core/identity.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import {
@@ -22,6 +21,7 @@ import {
   isLinearizableRecord,
   mayGo,
 } from '../core/linearizable/linearizable-record-codec.ts';
+import { historyOfEncoded } from '../core/linearizable/shown-record.ts';
 import { isStatusKey } from '../core/linearizable/status-key.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
@@ -278,7 +278,8 @@ function expiryOf(record: Uint8Array): Expiry | undefined {
   for (const { value, at, expiresAt } of historyIn({ history: historyOfEncoded(record) }).entries) {
     if (value === undefined) continue;
     if (expiresAt === undefined) return undefined;
-    if (expiresAt > expiry.expiresAtMicros) expiry = { expiresAtMicros: expiresAt, ttlMicros: expiresAt - at };
+    if (expiresAt > expiry.expiresAtMicros)
+      expiry = { expiresAtMicros: expiresAt, ttlMicros: expiresAt - at };
   }
   return expiry;
 }

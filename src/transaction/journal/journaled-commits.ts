@@ -3,10 +3,9 @@
  * everything unusual to two-phase commit. See docs/internals/journal.md.
  */
 
-import { mapKeyOf } from '../../core/bytes.ts';
-import { RecentMap } from '../../core/recent-map.ts';
 import type { NodeContext } from '../../context/node-context.ts';
 import { MalformedError } from '../../core/binary.ts';
+import { mapKeyOf } from '../../core/bytes.ts';
 import { isLate } from '../../core/causality/start-window.ts';
 import type { AskedKey } from '../../core/cluster-map/voting-stores.ts';
 import { OperationError } from '../../core/failure.ts';
@@ -14,6 +13,7 @@ import type { Bucket } from '../../core/layout/bucket.ts';
 import { stableClassOf } from '../../core/layout/owner-class.ts';
 import { retryWindowMs, type ShownHistory } from '../../core/linearizable/request-history.ts';
 import { slotOf } from '../../core/linearizable/status-key.ts';
+import { RecentMap } from '../../core/recent-map.ts';
 import { Deadlines } from '../../env/deadlines.ts';
 import { type JournalCommit, JournalCommitResult, KeyStep } from '../../gen/kindred/peer/v1/transaction.ts';
 import type { LinearizableParts } from '../../linearizable/build-linearizable.ts';
@@ -251,7 +251,7 @@ export class JournaledCommits {
           this.#deadlines.delete(waiting);
           if (result === 'unknown' && waiting.decided !== undefined) onProposed(waiting.decided);
           if (typeof result === 'object' && result.counts !== undefined)
- this.#counts.set(nameOfRequest(mark), result.counts, countsEntryBytes + result.counts.length);
+            this.#counts.set(nameOfRequest(mark), result.counts, countsEntryBytes + result.counts.length);
           resolve(result);
         },
         reject,

@@ -186,7 +186,9 @@ describe.for(['siblings', 'last-write-wins', 'linearizable'])('%s', (policy) => 
   test('a deleted key counts toward the storage quota until it is purged', async () => {
     await start({ history: 9 });
     const quota = { bucket: 'default', storedBytes: 50_000 };
-    await cluster.anyNode.access.changeAccess({ changes: [{ change: { $case: 'bucketQuota', value: quota } }] });
+    await cluster.anyNode.access.changeAccess({
+      changes: [{ change: { $case: 'bucketQuota', value: quota } }],
+    });
     const isFull = () => cluster.anyNode.server.parts.storedBytes.isFull('default');
     await cluster.put('n1', 'k', 'v'.repeat(100_000));
     await cluster.delete('n1', 'k');
