@@ -11,7 +11,7 @@ import {
   withValueOf,
 } from './entry.ts';
 import { encodeHistory } from './history-codec.ts';
-import { type HistorySettings, withinBytes, withinLimits } from './history-limits.ts';
+import { encodeWithin, type HistorySettings, withinLimits } from './history-limits.ts';
 import { aboveFloor, type HistoryHolder, historyIn, holdsDot, union, withLeaving } from './merge-history.ts';
 
 /** What a request contributes to its entry. */
@@ -35,7 +35,7 @@ export interface RecordedWrite extends Authorship {
 export interface HistoryRules {
   readonly bucket: HistorySettings;
   readonly nowMicros: number;
-  /** See `withinBytes`. */
+  /** See `encodeWithin`. */
   readonly roomBytes: number;
 }
 
@@ -70,7 +70,7 @@ export function withEntry(
     entries: isOff ? kept : union(kept, [entryOf(write, at, after)]),
   };
   const limited = withinLimits(aboveFloor(added, after), after, bucket, nowMicros);
-  return encodeHistory(withinBytes(limited, after, roomBytes));
+  return encodeWithin(limited, after, roomBytes);
 }
 
 function entryOf(write: RecordedWrite, at: number, after: readonly Version[]): Entry {

@@ -2,7 +2,7 @@
 
 import type { Bucket } from '../layout/bucket.ts';
 import { type Cut, type Entry, endOf, type History } from './entry.ts';
-import { encodeHistory, entryLength, historyLength } from './history-codec.ts';
+import { encodeHistory, entryLength } from './history-codec.ts';
 import { aboveFloor, type Current, type HistoryHolder, historyIn, holdsDot } from './merge-history.ts';
 
 export type HistorySettings = Pick<Bucket, 'history' | 'historyMs' | 'historySince'>;
@@ -52,17 +52,18 @@ export function withinLimits(
   };
 }
 
-/** `roomBytes` is what the limit on the size of a record leaves for its history. */
-export function withinBytes(history: History, versions: readonly Current[], roomBytes: number): History {
-  let excess = historyLength(history) - Math.min(roomBytes, historyBytesMax);
-  if (excess <= 0) return history;
+/** Encodes as much of the history as fits. `roomBytes` is what the limit on the size of a record leaves for it. */
+export function encodeWithin(history: History, versions: readonly Current[], roomBytes: number): Uint8Array {
+  const whole = encodeHistory(history);
+  let excess = whole.length - Math.min(roomBytes, historyBytesMax);
+  if (excess <= 0) return whole;
   let floor = 0;
   for (const entry of history.entries.toSorted((a, b) => endOf(a) - endOf(b))) {
     if (excess <= 0 || holdsDot(versions, entry.dot)) continue;
     excess -= entryLength(entry);
     floor = endOf(entry);
   }
-  return raised(history, versions, floor, 'bytes');
+  return encodeHistory(raised(history, versions, floor, 'bytes'));
 }
 
 /** Returns the record's history within the limits. It is the same object if nothing has to go. Throws MalformedError. */

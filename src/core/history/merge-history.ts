@@ -15,7 +15,7 @@ import {
   type Version,
   withValueOf,
 } from './entry.ts';
-import { decodeHistory, encodeHistory } from './history-codec.ts';
+import { decodeDifferences, decodeHistory, encodeHistory } from './history-codec.ts';
 
 /** The parts of a record that its history depends on. */
 export interface HistoryHolder {
@@ -30,11 +30,18 @@ export function mergeHistories(
   versions: readonly Version[],
 ): Uint8Array | undefined {
   if (a.history === undefined && b.history === undefined) return undefined;
+  const merge = (left: History, right: History): History => {
+    const { floor, cut } = compareFloors(left, right) > 0 ? left : right;
+    const entries = union(withLeaving(left, a.versions, versions), withLeaving(right, b.versions, versions));
+    return aboveFloor({ floor, cut, purgedAt: Math.max(left.purgedAt, right.purgedAt), entries }, versions);
+  };
+  // Usually `b` comes from a write that has followed `a`, and the entries that they share can't change the result.
+  if (a.history !== undefined && b.history !== undefined) {
+    const [ours, theirs] = decodeDifferences(a.history, b.history);
+    if (!isSame(ours, theirs) && isSame(merge(ours, theirs), theirs)) return b.history;
+  }
   const [left, right] = [historyIn(a), historyIn(b)];
-  const { floor, cut } = compareFloors(left, right) > 0 ? left : right;
-  const entries = union(withLeaving(left, a.versions, versions), withLeaving(right, b.versions, versions));
-  const purgedAt = Math.max(left.purgedAt, right.purgedAt);
-  const merged = aboveFloor({ floor, cut, purgedAt, entries }, versions);
+  const merged = merge(left, right);
   const isLeft = a.history !== undefined && isSame(merged, left);
   const isRight = b.history !== undefined && isSame(merged, right);
   // A dot identifies one value, so `isSame` skips the values. Only an edited export breaks that rule, and replicas must still converge.
@@ -77,7 +84,8 @@ export function union(a: readonly Entry[], b: readonly Entry[]): readonly Entry[
   if (a.length === 0 || b.length === 0) return a.length === 0 ? b : a;
   const entries: Entry[] = [];
   for (let i = 0, j = 0; i < a.length || j < b.length; ) {
-    const [x, y] = [a[i], b[j]];
+    const x = a[i];
+    const y = b[j];
     const order = x === undefined ? 1 : y === undefined ? -1 : compareDots(x.dot, y.dot);
     entries.push(order === 0 ? joined(x as Entry, y as Entry) : ((order < 0 ? x : y) as Entry));
     if (order <= 0) i++;
