@@ -9,9 +9,8 @@
 
 import * as z from 'zod';
 import { shardsMax } from '../core/layout/machines.ts';
-import { regionNamePattern, regionNameRule } from '../core/layout/regions.ts';
-import { hostProblem } from './host.ts';
 import { budgetBytesMin } from './memory-budget.ts';
+import { host, hostPattern, id, origin, regionName } from './name-types.ts';
 
 const kib = 1024;
 const mib = 1024 * kib;
@@ -35,33 +34,6 @@ const integer = (min: number, max: number) => z.int().min(min).max(max);
 const port = () => integer(1, 65_535);
 const text = () => z.string().min(1);
 const requirement = () => z.enum(['off', 'optional', 'required']);
-const matching = (pattern: RegExp, rule: string) => z.string().regex(pattern, `must be ${rule}`);
-
-// IDs appear in file names, metrics and tokens, so they can't contain characters that need quoting.
-const id = () =>
-  matching(/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/, '1 to 63 of a-z, 0-9 and -, neither first nor last -');
-
-const regionName = () => matching(regionNamePattern, regionNameRule);
-
-const host = () =>
-  z.string().check(({ value, issues }) => {
-    const message = hostProblem(value);
-    if (message !== undefined) issues.push({ code: 'custom', input: value, message });
-  });
-
-const hostPattern = () =>
-  matching(
-    /^(\*\.)?[\w.-]{1,253}$/,
-    'a host name such as db.example.com or *.example.com, without a scheme or a port',
-  );
-
-const origin = () =>
-  z
-    .string()
-    .refine(
-      (value) => !value.includes('*') && URL.parse(value)?.origin === value,
-      'must be an origin such as https://app.example.com, in lowercase and without a wildcard, a default port, a path or a trailing slash',
-    );
 
 // A file may omit a whole section, so each of its fields must be optional or have a default.
 const section = <Fields extends z.ZodRawShape>(fields: Fields) =>

@@ -158,17 +158,8 @@ export class ReplicatedWrite {
       const { dot, context, bytes, replayed, record, before } = outcome;
       const versionsHeld = siblingsIncluding(record, dot, this.#deps.clusterTime.nowMicros());
       const followsQuorum = read && versionsHeld > 0 ? hasRanked(this.#operation, read, replayed) : undefined;
-      this.#made = {
-        dot,
-        context,
-        bytes,
-        replayed,
-        versionsHeld,
-        followsQuorum,
-        record,
-        before,
-        hasRead: read?.peers === 'quorum',
-      };
+      const hasRead = read?.peers === 'quorum';
+      this.#made = { dot, context, bytes, replayed, versionsHeld, followsQuorum, record, before, hasRead };
       this.#mayBeOutranked = !read && !replayed && options.needsMajority && winsByTimestamp(intent, bucket);
       checkSiblings(this.#deps, bucket, recordKey, record);
       this.#isHeld = outcome.isHeld === true;
@@ -429,8 +420,8 @@ export class ReplicatedWrite {
     const { acked, synced, hinted } = core;
     const { self, replica } = this.#deps;
     const { recordKey, strength } = this.#operation;
-    const { dot, context, bytes, replayed, versionsHeld, record, before, hasRead } = this
-      .#made as MadeVersion;
+    const made = this.#made as MadeVersion;
+    const { dot, context, bytes, replayed, versionsHeld, record, before, hasRead } = made;
     const { mapVersion } = this.#plan.placed;
     const result: WriteResult = {
       kind: 'written',

@@ -30,6 +30,16 @@ export type Caller =
       readonly request?: Uint8Array;
     };
 
+/** Returns the region of the node that the client called. */
+export function regionOf({ how: { caller }, node }: Located): string | undefined {
+  return (caller.kind === 'node' ? caller.region : undefined) ?? node.region?.();
+}
+
+interface Located {
+  readonly how: { readonly caller: Caller };
+  readonly node: { readonly region?: () => string | undefined };
+}
+
 export function senderOf(caller: Caller): ForwardedAuthor {
   if (caller.kind === 'node') return authorIn(caller.request);
   return { author: authorOf(caller.identity ?? caller.rights?.describe().identity), history: caller.history };

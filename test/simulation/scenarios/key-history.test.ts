@@ -29,7 +29,7 @@ const authors = async (name: string) =>
   (await historyOf(name)).entries.map((entry) => `${textOf(entry.author)} ${dataOf(entry)}`);
 const isOnDisk = (name: string, text: string) =>
   cluster.nodes.some((node) => textOf(node.stored(name)).includes(text));
-const valueOf = (text: string) => ({ data: Buffer.from(text) });
+const plain = (text: string) => ({ data: Buffer.from(text) });
 
 async function exported(bucket: string) {
   const request = {
@@ -63,10 +63,10 @@ describe.for(['siblings', 'last-write-wins', 'linearizable'])('%s', (policy) => 
     await start({ history: 9 }, { nodes: 4 });
     await addIdentities(cluster);
     const key = keyOf('k');
-    for (const { id, keyValue } of cluster.nodes) await keyValue.put({ key, value: valueOf(id) }, as('ann'));
+    for (const { id, keyValue } of cluster.nodes) await keyValue.put({ key, value: plain(id) }, as('ann'));
     for (const [attempt, { keyValue }] of cluster.nodes.entries())
       await keyValue.delete({ key, options: { ...withId(1).options, retry: attempt > 0 } }, as('ben'));
-    const mutations = [{ op: { $case: 'put', value: { key, value: valueOf('batch') } } } as const];
+    const mutations = [{ op: { $case: 'put', value: { key, value: plain('batch') } } } as const];
     await collect(cluster.anyNode.keyValue.batchWrite({ mutations }, as('ben')));
     await cluster.anyNode.keyValue.touch({ key, ...ttl(600) });
     await cluster.put('n2', 'k', 'last');
@@ -95,7 +95,7 @@ describe.for(['siblings', 'last-write-wins', 'linearizable'])('%s', (policy) => 
     });
     await cluster.put('n2', 'k', 'a');
     expect(previousState(await historyOf('k'))).toMatchObject({
-      entries: [{ value: Value.encode(Value.create(valueOf('old'))).finish() }],
+      entries: [{ value: Value.encode(Value.create(plain('old'))).finish() }],
     });
     expect(stateAtTime(await historyOf('other'), 1)).toEqual({ kind: 'out-of-reach' });
     for (const text of 'bcd') await cluster.put('n3', 'k', text);
@@ -143,7 +143,7 @@ describe.for(['siblings', 'last-write-wins', 'linearizable'])('%s', (policy) => 
     await start({ history: 9 }, { settings: { anti_entropy: { interval_ms: 20_000 } } });
     const key = keyOf('k');
     await cluster.put('n1', 'k', 'secret 1');
-    const retried = { key, value: valueOf('secret 2'), returnPrevious: true, ...withId(1) };
+    const retried = { key, value: plain('secret 2'), returnPrevious: true, ...withId(1) };
     await cluster.anyNode.keyValue.put(retried);
     await cluster.inSync('k');
     await cluster.stop('n3');
@@ -167,15 +167,15 @@ describe.for(['siblings', 'last-write-wins', 'linearizable'])('%s', (policy) => 
     await addIdentities(cluster);
     for (const name of ['k', 'gone'])
       for (const text of 'ab')
-        await cluster.anyNode.keyValue.put({ key: keyOf(name), value: valueOf(text) }, as('ann'));
+        await cluster.anyNode.keyValue.put({ key: keyOf(name), value: plain(text) }, as('ann'));
     await cluster.delete('n1', 'gone');
     const saved = await exported('default');
     for (const _attempt of [1, 2]) expect(await importInto('copy', saved)).toEqual([]);
     expect(await authors('copy:k')).toEqual(['ann b', 'ann a']);
     expect(await authors('copy:gone')).toEqual([' deleted', 'ann b', 'ann a']);
     const live = saved.filter(({ key }) => textOf(key?.key) === 'k');
-    const plain = live.map((record) => ({ ...record, key: keyOf('plain'), history: undefined }));
-    for (const _attempt of [1, 2]) expect(await importInto('copy', plain)).toEqual([]);
+    const bare = live.map((record) => ({ ...record, key: keyOf('plain'), history: undefined }));
+    for (const _attempt of [1, 2]) expect(await importInto('copy', bare)).toEqual([]);
     expect(await authors('copy:plain')).toEqual(['ben b']);
     const corrupt = live.map((record) => ({ ...record, history: Uint8Array.of(1, 2, 0, 4) }));
     expect(await importInto('copy', corrupt)).toMatchObject([
@@ -221,7 +221,7 @@ test('last-write-wins keeps the write that it discards, the time of a backdated 
   await cluster.advance(10_000);
   await cluster.delete(first, 'k', { causality: { $case: 'context', value: context }, keepsLater: true });
   await cluster.stop(first, second);
-  await cluster.anyNode.keyValue.put({ key: keyOf('k'), value: valueOf('hinted'), ...at('any') }, as('ann'));
+  await cluster.anyNode.keyValue.put({ key: keyOf('k'), value: plain('hinted'), ...at('any') }, as('ann'));
   await cluster.start(first, second);
   await cluster.eventually(async () =>
     expect(await authors('k')).toEqual(['ann hinted', ' deleted', ` ${second}`, ` ${first}`]),
