@@ -142,6 +142,7 @@ test('every failure of an automatically retried write has an unknown outcome', (
       } else if (failure.kind === 'retried-without-id')
         expect(item.message).toMatch(/Set options.request_id/);
       else if (failure.kind === 'request-forgotten') expect(item.message).toMatch(/read the key/);
+      else if (failure.kind === 'previous-forgotten') expect(item.message).toMatch(/was applied/);
       else if (failure.kind === 'writer-expired' && failure.outcome === 'unknown')
         expect(item.message).toMatch(/read the key/);
       else expect(item.message).toMatch(hasRequestId ? /the same request_id/ : /give writes a request_id/);

@@ -24,6 +24,7 @@ const ofNothing = {
   buckets: new Map([['default', { name: 'default', conflictPolicy: 'siblings' } as Bucket]]),
   limits: requestLimits,
   confirmedTime: () => ({ kind: 'confirmed', micros: 0 }),
+  clusterTime: { nowMicros: () => 0 },
   foundingRecord: () => undefined,
   scans: memoryScans({ records: new Map() }),
   metrics: { requestEnded: () => {} },
