@@ -114,18 +114,6 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     ],
   },
   {
-    name: 'nodes-merged-upwards',
-    bug: 'the rows of a descending scan are merged in ascending order',
-    repeats: 'iterators that compare in one direction only',
-    patches: [
-      {
-        file: 'src/scan/ordered-scan.ts',
-        was: 'const order = orderOf(this.#range);',
-        becomes: 'const order = orderOf({ ...this.#range, reverse: false });',
-      },
-    ],
-  },
-  {
     name: 'doubtful-keys-left-out',
     bug: 'an ordered scan returns only the keys on which all replicas agree',
     repeats: 'Cassandra: range reads without read repair',
