@@ -72,6 +72,8 @@ class RangeRevert {
   readonly #pages: Promise<void>[] = [];
   #keys: ScannedKeyReverts | undefined;
   #beforeMicros = 0;
+  /** True once a page has ended early. The token of a later page would skip its remaining keys. */
+  #hasGap = false;
   #last: { readonly resumeToken: Uint8Array; readonly sentMs: number } | undefined;
 
   constructor(request: RevertRangeRequest, call: StreamingCall<RevertRangeResponse>, node: ScanningNode) {
@@ -151,7 +153,8 @@ class RangeRevert {
     const sent = Promise.allSettled([previous, results]).then(async () => {
       await previous;
       const reverted = await results;
-      if (reverted !== undefined) await this.#send(reverted, page);
+      this.#hasGap ||= reverted === undefined;
+      if (reverted !== undefined && !this.#hasGap) await this.#send(reverted, page);
     });
     // The error reaches the scan when it waits for this page.
     sent.catch(() => keys.stop());
