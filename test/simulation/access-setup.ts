@@ -5,12 +5,12 @@ import { AccessChange, AccessMode, Verb } from '../../src/gen/kindred/v1/access.
 import { meteredBuckets } from '../workload/workload-buckets.ts';
 import { FeatureClient } from './feature-client.ts';
 import type { WatchersDependencies } from './watchers.ts';
-import { tokenIds, tokenOf } from './world/access-tokens.ts';
+import { authors, type SimulatedIdentity, tokenIds, tokenOf } from './world/access-tokens.ts';
 
 export async function setUpAccess(dependencies: WatchersDependencies): Promise<void> {
-  const { readers, quotaBytes } = dependencies.plan;
+  const { readers, historians, quotaBytes } = dependencies.plan;
   const changes = [
-    ...(readers === undefined ? [] : roleChanges()),
+    ...(readers === undefined && historians !== true ? [] : roleChanges(historians === true ? authors : [])),
     ...(quotaBytes === undefined ? [] : quotaChanges(quotaBytes)),
   ];
   if (changes.length === 0) return;
@@ -22,14 +22,16 @@ export async function setUpAccess(dependencies: WatchersDependencies): Promise<v
   await time.until(() => cluster.isMapAdopted, time.nowMs + 15_000, 'every member has the access policy');
 }
 
-function roleChanges(): readonly AccessChange[] {
+function roleChanges(writers: readonly SimulatedIdentity[]): readonly AccessChange[] {
   const grants = [{ verbs: [Verb.VERB_READ], bucket: '*' }];
   return [
     AccessChange.create({ change: { $case: 'role', value: { name: 'reader', grants } } }),
-    ...(['admin', 'reader'] as const).flatMap((name) => {
+    ...(['admin', 'reader', ...writers] as const).flatMap((name) => {
       const token = { id: tokenIds[name], identity: name, hash: tokenHash(tokenOf(name)) };
       return [
-        AccessChange.create({ change: { $case: 'identity', value: { name, roles: [name] } } }),
+        AccessChange.create({
+          change: { $case: 'identity', value: { name, roles: [name === 'reader' ? name : 'admin'] } },
+        }),
         AccessChange.create({ change: { $case: 'token', value: token } }),
       ];
     }),

@@ -63,6 +63,7 @@ const simulatorCheckers = [
   'one-cluster',
   'format-follows-upgrade',
   'watch-tells-in-time',
+  'history-tells-writes',
 ];
 
 test.each([

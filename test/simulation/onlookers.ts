@@ -1,6 +1,6 @@
 /**
  * Runs the clients that work alongside the main workload: watchers, scanners, exporters, range deleters, lock holders, resenders,
- * plain stubs, transactors, backups, TTL counters, a restorer, copies of disks, the monitors of regions, and the clients for quotas,
+ * plain stubs, historians, transactors, backups, TTL counters, a restorer, copies of disks, the monitors of regions, and the clients for quotas,
  * roles and small disks.
  */
 
@@ -9,6 +9,7 @@ import { Backups } from './backups.ts';
 import { CompleteBackups } from './complete-backups.ts';
 import { DiskCopies } from './disk-copies.ts';
 import { Exporters } from './exporters.ts';
+import { Historians } from './historians.ts';
 import { LimitClients } from './limit-clients.ts';
 import { LockHolders } from './lock-holders.ts';
 import { PlainStubs } from './plain-stubs.ts';
@@ -32,6 +33,7 @@ export class Onlookers {
   readonly lockHolders: LockHolders;
   readonly #resenders: Resenders;
   readonly #plainStubs: PlainStubs;
+  readonly historians: Historians;
   readonly #transactors: Transactors;
   readonly #ttlCounters: TtlCounters;
   readonly #restorer: Restorer;
@@ -47,6 +49,7 @@ export class Onlookers {
     this.lockHolders = new LockHolders(dependencies);
     this.#resenders = new Resenders(dependencies);
     this.#plainStubs = new PlainStubs(dependencies);
+    this.historians = new Historians(dependencies);
     this.#transactors = new Transactors(dependencies);
     this.backups = new Backups(dependencies);
     this.completeBackups = new CompleteBackups(dependencies);
@@ -64,6 +67,7 @@ export class Onlookers {
     this.lockHolders.start();
     this.#resenders.start();
     this.#plainStubs.start();
+    this.historians.start();
     this.#transactors.start();
     this.backups.start();
     this.completeBackups.start();
@@ -85,6 +89,7 @@ export class Onlookers {
     await this.lockHolders.stop();
     await this.#resenders.stop();
     await this.#plainStubs.stop();
+    await this.historians.stop();
     await this.#transactors.stop();
     await this.backups.stop();
     await this.completeBackups.stop();
@@ -103,6 +108,7 @@ export class Onlookers {
       ...this.lockHolders.end(),
       ...this.#resenders.end(),
       ...(await this.#plainStubs.end()),
+      ...(await this.historians.end(history.wallClocks?.errorMsMax ?? 0)),
       ...this.#transactors.end(),
       ...this.backups.end(),
       ...this.completeBackups.end(),

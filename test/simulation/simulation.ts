@@ -161,6 +161,7 @@ class Simulation {
     const isOnTime =
       this.#plan.regions === undefined &&
       this.#plan.features === undefined &&
+      this.#plan.historians !== true &&
       this.#upgrade?.hasFounder !== true &&
       this.#lateFounder === undefined;
     const startedMs = isOnTime ? settleMs : this.#time.nowMs;
@@ -225,6 +226,7 @@ class Simulation {
     await this.#convergence([
       ...onlookers.limits.keys,
       ...onlookers.completeBackups.keys,
+      ...onlookers.historians.keys,
       ...plainStubKeys(this.#plan),
       ...ttlCounterKeys(this.#plan.ttlCounters),
     ]).run();

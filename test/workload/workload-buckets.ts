@@ -33,6 +33,13 @@ export const bulkBucket: TestBucket = { name: 'bulk', conflict_policy: 'siblings
 /** The additional buckets of the profile `combinations`. */
 export const featureBuckets: readonly TestBucket[] = [...meteredBuckets, ...catalogBuckets, bulkBucket];
 
+export const historyLimit = 6;
+/** The buckets of the profile `history`. The first one has siblings. */
+export const historyBuckets: readonly (TestBucket & Pick<RawBucket, 'history'>)[] = [
+  ...pairOf('past'),
+  { name: 'past-lww', conflict_policy: 'last-write-wins' } as const,
+].map((bucket) => ({ ...bucket, history: historyLimit }));
+
 /** The linearizable bucket that the operator of the profile `restores` creates, deletes and restores. */
 export const restoredBucket = 'ledger';
 
@@ -41,7 +48,7 @@ export function isLinearizableBucket(bucket: string): boolean {
 }
 
 export function conflictPolicyOf(bucket: string): 'siblings' | 'last-write-wins' {
-  return bucket === 'lww' ? 'last-write-wins' : 'siblings';
+  return bucket.endsWith('lww') ? 'last-write-wins' : 'siblings';
 }
 
 /** Returns the bucket's default TTL, if it has one. */

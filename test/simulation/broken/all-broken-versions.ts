@@ -23,6 +23,7 @@ import { brokenRetries } from './broken-retries.ts';
 import { brokenScans } from './broken-scans.ts';
 import { brokenStorage } from './broken-storage.ts';
 import { brokenTransactions } from './broken-transactions.ts';
+import { brokenUndo } from './broken-undo.ts';
 import type { BrokenVersion } from './broken-version.ts';
 import { brokenWatches } from './broken-watches.ts';
 
@@ -51,6 +52,7 @@ export const allBrokenVersions: readonly BrokenVersion[] = [
   ...brokenCombinations,
   ...brokenExpiry,
   ...brokenClocks,
+  ...brokenUndo,
 ];
 
 /** Throws for an unknown name, and lists the valid ones. */

@@ -42,6 +42,7 @@ const shares: Readonly<Record<PlanProfile, number>> = {
   // From seed 1,000 on, a third of the other seeds have slow nodes too.
   'slow-nodes': 0,
   stubs: 0,
+  history: 0,
   // From seed 1,000 on, a fifth of the other seeds have transactions too.
   transactions: 0,
   backups: 0,

@@ -25,6 +25,7 @@ import {
   withUpdaters,
 } from './feature-clients.ts';
 import { foundingPlanOf } from './founding-plan.ts';
+import { historyPlanOf } from './history-plan.ts';
 import { withLateFounder } from './late-founder.ts';
 import { storyOf, withStory } from './linearizable-stories.ts';
 import { withLowDisks } from './low-disks.ts';
@@ -200,6 +201,7 @@ function profilePlanOf(seed: number, about: PlanProfile | undefined): SeedPlan {
   if (about === 'slow-nodes') return slowNodesPlanOf(seed, (base) => planOf(seed, base));
   if (about === 'transactions') return withLateFounder(transactionsPlanOf(seed, stories, planOf));
   if (about === 'backups') return withLateFounder(backupsPlanOf(seed, stories, planOf));
+  if (about === 'history') return historyPlanOf(seed, stories, planOf);
   if (about === 'everything') {
     const random = new SeededRandom(seed + everythingStream);
     const plan = planOf(seed, random.pick(stories.filter((story) => story !== 'deletes')));
@@ -342,6 +344,7 @@ function drawFaultsOf(
     case 'clock-steps':
     case 'slow-nodes':
     case 'stubs':
+    case 'history':
     case 'regions':
     case 'combinations':
     case 'machines':

@@ -110,6 +110,7 @@ const planProfile = z.enum([
   'clock-steps',
   'slow-nodes',
   'stubs',
+  'history',
   'transactions',
   'backups',
   'combinations',
@@ -210,6 +211,7 @@ const plan = z.strictObject({
   transactors: z.number().int().min(1).max(9).optional(),
   resenders: z.number().int().min(1).max(9).optional(),
   plainStubs: z.boolean().optional(),
+  historians: z.boolean().optional(),
   diskCopies: z
     .strictObject({ atMs: count, belowFileSystem: z.boolean(), separates: z.boolean() })
     .optional(),

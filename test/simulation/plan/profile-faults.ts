@@ -33,6 +33,7 @@ type Drawn = Exclude<
   | 'clock-steps'
   | 'slow-nodes'
   | 'stubs'
+  | 'history'
   | 'regions'
   | 'combinations'
   | 'machines'

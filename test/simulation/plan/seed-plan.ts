@@ -45,6 +45,8 @@ export interface SeedPlan {
   readonly resenders?: number | undefined;
   /** True if clients without a library send each request ID to several nodes. */
   readonly plainStubs?: boolean | undefined;
+  /** True to add buckets with a history, and their clients. The cluster then enforces access control. */
+  readonly historians?: boolean | undefined;
   /** The number of clients that run transactions. */
   readonly transactors?: number | undefined;
   /** The number of clients that run transactions while an operator takes backups. */
@@ -250,6 +252,7 @@ export type PlanProfile =
   | 'clock-steps'
   | 'slow-nodes'
   | 'stubs'
+  | 'history'
   | 'transactions'
   | 'backups'
   | 'combinations'

@@ -28,6 +28,14 @@ import {
   ImportResponse,
 } from '../../../src/gen/kindred/v1/export.ts';
 import {
+  GetHistoryRequest,
+  GetHistoryResponse,
+  RevertRangeRequest,
+  RevertRangeResponse,
+  RevertRequest,
+  RevertResponse,
+} from '../../../src/gen/kindred/v1/history.ts';
+import {
   BatchGetRequest,
   BatchGetResponse,
   BatchWriteRequest,
@@ -114,6 +122,7 @@ export interface UnaryMethod {
 const service = '/kindred.v1.KeyValueService/';
 const clusterService = '/kindred.v1.ClusterService/';
 const operationService = '/kindred.v1.OperationService/';
+const historyService = '/kindred.v1.HistoryService/';
 const cancelled = 1;
 const unavailable = 14;
 const deadlineExceeded = 4;
@@ -260,6 +269,33 @@ export class ClientConnection implements ClientTransport {
     const parts = [encode(ImportRequest, request)];
     return this.#stream(path, Buffer.alloc(0), parts, options, (message) =>
       onResponse(ImportResponse.decode(message)),
+    );
+  }
+
+  // ---- historians ----
+
+  getHistory(request: GetHistoryRequest, options: CallOptions): Promise<CallResult<GetHistoryResponse>> {
+    return this.#unary(
+      `${historyService}GetHistory`,
+      GetHistoryRequest,
+      request,
+      GetHistoryResponse,
+      options,
+    );
+  }
+
+  revert(request: RevertRequest, options: CallOptions): Promise<CallResult<RevertResponse>> {
+    return this.#unary(`${historyService}Revert`, RevertRequest, request, RevertResponse, options);
+  }
+
+  revertRange(
+    request: RevertRangeRequest,
+    options: CallOptions,
+    onMessage: (message: RevertRangeResponse) => void,
+  ): Promise<CallResult<undefined>> {
+    const bytes = encode(RevertRangeRequest, request);
+    return this.#stream(`${historyService}RevertRange`, bytes, [], options, (message) =>
+      onMessage(RevertRangeResponse.decode(message)),
     );
   }
 

@@ -149,7 +149,7 @@ export class Cluster {
     this.#regions = plan.regions;
     this.observer = new DiskObserver(world.scheduler, onBug);
     this.#partitions = plan.partitions;
-    this.#hasRoles = plan.readers !== undefined;
+    this.#hasRoles = plan.readers !== undefined || plan.historians === true;
     const members = plan.nodes.filter((node) => plan.reconfiguration?.joining.includes(node) !== true);
     const rots = plan.faults.some(({ kind }) => kind === 'bit-flip');
     const disks = new Map<string, SimulatedDisk>();
@@ -161,6 +161,7 @@ export class Cluster {
       rebuildMs: readsAll ? rebuildMs : undefined,
       hasLinearizable: plan.users !== undefined || plan.clients.some(isLinearizable),
       hasFeatureBuckets: plan.features !== undefined,
+      hasHistoryBuckets: plan.historians,
       reserveBytes: plan.capacity?.reserveBytes,
       cacheBytes: plan.cacheBytes,
       regions: plan.regions,

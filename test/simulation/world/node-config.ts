@@ -1,7 +1,12 @@
 /** The configuration file of a simulated node. */
 
 import type { Config } from '../../../src/config/config.ts';
-import { featureBuckets, linearizableBucket, workloadBuckets } from '../../workload/workload-buckets.ts';
+import {
+  featureBuckets,
+  historyBuckets,
+  linearizableBucket,
+  workloadBuckets,
+} from '../../workload/workload-buckets.ts';
 import { type MachinesPlan, machineOf, type RegionsPlan, type RepairPlan } from '../plan/seed-plan.ts';
 import type { NodeProgram } from './node-program.ts';
 
@@ -31,6 +36,8 @@ export interface PlannedNode {
   readonly hasLinearizable: boolean;
   /** True if the cluster has the buckets of the profile `combinations`. */
   readonly hasFeatureBuckets?: boolean | undefined;
+  /** True if the cluster has the buckets of the profile `history`. */
+  readonly hasHistoryBuckets?: boolean | undefined;
   readonly reserveBytes?: number | undefined;
   readonly cacheBytes?: number | undefined;
   readonly regions?: RegionsPlan | undefined;
@@ -126,9 +133,18 @@ ${known.has('initial_cluster_state') ? 'initial_cluster_state: new\n' : ''}${own
 `;
 }
 
-function bucketsOf({ hasLinearizable, hasFeatureBuckets, regions }: PlannedNode): readonly object[] {
+function bucketsOf({
+  hasLinearizable,
+  hasFeatureBuckets,
+  hasHistoryBuckets,
+  regions,
+}: PlannedNode): readonly object[] {
   const buckets = hasLinearizable ? [...workloadBuckets, linearizableBucket] : workloadBuckets;
-  return [...buckets, ...(hasFeatureBuckets === true ? featureBuckets : [])].map((bucket) => ({
+  const added = [
+    ...(hasFeatureBuckets === true ? featureBuckets : []),
+    ...(hasHistoryBuckets === true ? historyBuckets : []),
+  ];
+  return [...buckets, ...added].map((bucket) => ({
     ...bucket,
     copies: regions?.copies?.[bucket.name],
     leader_region: bucket === linearizableBucket ? regions?.leaderRegion : undefined,
