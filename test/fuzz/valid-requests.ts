@@ -5,6 +5,7 @@ import { BucketServiceDefinition } from '../../src/gen/kindred/v1/bucket.ts';
 import { ClusterServiceDefinition } from '../../src/gen/kindred/v1/cluster.ts';
 import { DiagnosticServiceDefinition } from '../../src/gen/kindred/v1/diagnostic.ts';
 import { ExportServiceDefinition } from '../../src/gen/kindred/v1/export.ts';
+import { HistoryServiceDefinition } from '../../src/gen/kindred/v1/history.ts';
 import { KeyValueServiceDefinition, type Operation, type PutRequest } from '../../src/gen/kindred/v1/kv.ts';
 import { OperationServiceDefinition } from '../../src/gen/kindred/v1/operation.ts';
 import { TopologyServiceDefinition } from '../../src/gen/kindred/v1/topology.ts';
@@ -46,6 +47,7 @@ const definitions = [
   AccessServiceDefinition,
   ExportServiceDefinition,
   WatchServiceDefinition,
+  HistoryServiceDefinition,
 ] as const;
 
 /** The paths of all fuzzed methods. */
@@ -113,6 +115,14 @@ function updateOf(random: SeededRandom, contexts: readonly Uint8Array[]): object
   };
 }
 
+function pointOf(random: SeededRandom): object | undefined {
+  const time = {
+    $case: 'time',
+    value: { seconds: random.pick([-1, 1, 2 ** 40]), nanos: random.pick([0, -1]) },
+  };
+  return random.pick([undefined, {}, { point: time }, { point: { $case: 'version', value: '1' } }]);
+}
+
 function partialOf(method: string, random: SeededRandom, contexts: readonly Uint8Array[]): object {
   switch (method) {
     case 'Get':
@@ -164,6 +174,26 @@ function partialOf(method: string, random: SeededRandom, contexts: readonly Uint
         ifAbsent: random.percent(20),
         dryRun: random.percent(20),
         options: writeOptions(random),
+      };
+    case 'GetHistory':
+      return {
+        key: keyOf(random),
+        at: pointOf(random),
+        limit: random.below(3),
+        omitData: random.percent(30),
+      };
+    case 'Revert':
+      return {
+        key: keyOf(random),
+        to: pointOf(random),
+        context: contextOf(random, contexts),
+        options: writeOptions(random),
+      };
+    case 'RevertRange':
+      return {
+        range: { bucket: random.pick(['', 'nobody']), prefix: bytesOf(random, random.below(2)) },
+        to: random.pick([undefined, { seconds: 1 }, { seconds: 2 ** 40 }]),
+        resumeToken: bytesOf(random, random.pick([0, 4, 40])),
       };
     case 'GetWriteOutcome':
       return { key: keyOf(random), requestId: requestId(random), options: readOptions(random, contexts) };

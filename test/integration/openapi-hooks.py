@@ -7,7 +7,7 @@ from schemathesis.openapi.checks import RejectedPositiveData
 
 # A token is valid only if the cluster issued it.
 TOKENS = ["Kindred-Context", "Last-Event-ID", "min-context", "resume"]
-EXCLUSIVE = [("level", "replicas"), ("ttl", "keep-ttl"), ("If-Match", "If-None-Match")]
+EXCLUSIVE = [("level", "replicas"), ("ttl", "keep-ttl"), ("ttl", "never"), ("If-Match", "If-None-Match")]
 
 # A request that matches its schemas can still break one of these rules, so its rejection isn't a violation.
 RULES = [
@@ -20,15 +20,19 @@ RULES = [
     r"^transaction: is empty",
     r"^(checks|writes)\[\d+\]: must have one of",
     r"is written twice",
+    r"^whole-bucket: must be true",
+    r"^(min-context|fallback): cannot be used with a history",
     # The rule depends on the bucket or on the stored data.
     r"^(level|replicas|durability|handoff|blind): (?!must be one of|must be a whole number)",
     r"^If-(None-)?Match: requires a bucket",
     r"^Idempotency-Key: .*different",
     r"^bucket: .*linearizable",
+    r"^(at|to|key|written-before): .*(history|must be later)",
     r"^lease\S*: (?!must be an? |has an unknown)",
     # The rule applies to a decoded value, or to the position or number of changes in the body.
     r"^ttl: (?!must be a number with a unit)",
     r"^Kindred-Metadata: ",
+    r"^(at|to|written-before): must be a (version or a )?time",
     r"^(checks|writes|get)\[\d+\]\S*\.(key|group|group_key|path)\S*: (?!must be an? )",
     r"^((checks|writes)\[\d+\]|lease)\.(atLeast|add|revision): must be a whole number from",
     r"^writes\[\d+\]\.ttl: (?!must be a number with a unit)",

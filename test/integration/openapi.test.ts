@@ -16,7 +16,7 @@ const hasSchemathesis = (process.env['PATH'] ?? '')
   .some((folder) => existsSync(join(folder, 'schemathesis')));
 
 test.skipIf(!hasSchemathesis)('the node follows its OpenAPI document', async ({ signal }) => {
-  const buckets = 'buckets=[{name: default}, {name: strict, conflict_policy: linearizable}]';
+  const buckets = 'buckets=[{name: default, history: 3}, {name: strict, conflict_policy: linearizable}]';
   const flags = [...quickFlags, '--set', 'http.api=true', '--set', buckets];
   await using cluster = await RealCluster.start({ nodes: 1, engine: 'memory', flags });
   const [node] = cluster.nodes as [RealNode];
@@ -42,5 +42,5 @@ test.skipIf(!hasSchemathesis)('the node follows its OpenAPI document', async ({ 
     );
   });
   expect(error, output).toBeNull();
-  expect(output).toMatch(/Tested: 10\b/);
+  expect(output).toMatch(/Tested: 15\b/);
 });

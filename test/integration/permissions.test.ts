@@ -19,6 +19,7 @@ import { BucketServiceDefinition } from '../../src/gen/kindred/v1/bucket.ts';
 import { ClusterServiceDefinition } from '../../src/gen/kindred/v1/cluster.ts';
 import { DiagnosticServiceDefinition } from '../../src/gen/kindred/v1/diagnostic.ts';
 import { ExportServiceDefinition } from '../../src/gen/kindred/v1/export.ts';
+import { HistoryServiceDefinition } from '../../src/gen/kindred/v1/history.ts';
 import { KeyValueServiceDefinition } from '../../src/gen/kindred/v1/kv.ts';
 import { OperationServiceDefinition } from '../../src/gen/kindred/v1/operation.ts';
 import { ProbeServiceDefinition, TopologyServiceDefinition } from '../../src/gen/kindred/v1/topology.ts';
@@ -54,6 +55,10 @@ const methods: Readonly<Record<string, readonly [takes: string, request?: object
   'KeyValueService/Scan': ['read', { range: { bucket: '' } }],
   'KeyValueService/GetWriteOutcome': ['any', { key, requestId: Buffer.alloc(16, 1) }],
   'WatchService/Watch': ['read', { target: { $case: 'key', value: key } }],
+  'HistoryService/GetHistory': ['read', { key }],
+  // `src/cli/commands/revert.test.ts` checks the permissions for the writes of a revert.
+  'HistoryService/Revert': ['read', { key, dryRun: true }],
+  'HistoryService/RevertRange': ['read', { range: {}, dryRun: true }],
   'BucketService/GetBucket': ['any', { name: '' }],
   'BucketService/ListBuckets': ['somewhere'],
   'TopologyService/GetTopology': ['somewhere'],
@@ -104,6 +109,7 @@ const definitions = [
   AccessServiceDefinition,
   ExportServiceDefinition,
   WatchServiceDefinition,
+  HistoryServiceDefinition,
   ProbeServiceDefinition,
   HealthDefinition,
 ];
@@ -302,7 +308,7 @@ test.each(connectMethods)('%s over Connect', { tags: 'gate' }, (name, [takes]) =
 );
 
 /** The permission that each plain HTTP route requires, and the body of a harmless request for it. */
-const routes: Readonly<Record<string, readonly [takes: string, body?: string]>> = {
+const routes: Readonly<Record<string, readonly [takes: string, body?: string, query?: string]>> = {
   'GET /v1/buckets/{bucket}/keys/{key}': ['read'],
   'HEAD /v1/buckets/{bucket}/keys/{key}': ['read'],
   'PUT /v1/buckets/{bucket}/keys/{key}': ['write', 'x'],
@@ -313,6 +319,11 @@ const routes: Readonly<Record<string, readonly [takes: string, body?: string]>> 
   'GET /v1/buckets/{bucket}/watch': ['read'],
   'HEAD /v1/buckets/{bucket}/watch': ['read'],
   'POST /v1/buckets/{bucket}/transaction': ['write', '{"writes": [{"key": "a", "put": "x"}]}'],
+  'POST /v1/buckets/{bucket}/touch/{key}': ['write', '', '?never=true'],
+  'GET /v1/buckets/{bucket}/history/{key}': ['read'],
+  'HEAD /v1/buckets/{bucket}/history/{key}': ['read'],
+  'POST /v1/buckets/{bucket}/revert/{key}': ['read', '', '?dry-run=true'],
+  'POST /v1/buckets/{bucket}/revert': ['read', '', '?dry-run=true&to=2027-01-01T00:00Z'],
 };
 
 test('the table covers every route in the OpenAPI document, which needs no token', async () => {
@@ -329,14 +340,15 @@ async function routeCodeOf(name: string, caller: Caller): Promise<number> {
   const [method = '', path = ''] = name.split(' ');
   // Each method has its own key, so that a PATCH doesn't find a plain value.
   const url = httpOrigin() + path.replace('{bucket}', 'default').replace('{key}', method);
-  const { status, body } = await fetch(url, {
+  const { status, body } = await fetch(url + (routes[name]?.[2] ?? ''), {
     method,
     headers: headersOf(caller),
     body: routes[name]?.[1] ?? null,
   });
   await body?.cancel();
-  // An admitted transaction gets 400, because the default bucket isn't linearizable.
-  expect([method === 'POST' ? 400 : 200, 204, 401, 403, 404]).toContain(status);
+  // The default bucket isn't linearizable and keeps no history, so it rejects an admitted transaction with 400, and a history with 409.
+  const admitted = /history|revert/.test(path) ? 409 : method === 'POST' ? 400 : 200;
+  expect([admitted, 204, 401, 403, 404]).toContain(status);
   return status === 401 ? Code.Unauthenticated : status === 403 ? Code.PermissionDenied : 0;
 }
 
