@@ -288,7 +288,9 @@ func (a *acquisition) try(ctx context.Context) (*Lock, *CompareResult, error) {
 	if o.fixed {
 		go l.expire()
 	} else {
-		go l.keepAlive()
+		// A slow renewal may still succeed, so it isn't canceled. If it takes too long, a second one starts alongside it.
+		go l.keepAlive(l.ttl * 3 / 10)
+		go l.keepAlive(l.ttl * 6 / 10)
 	}
 	return l, nil, nil
 }
@@ -345,33 +347,26 @@ func (l *Lock) expire() {
 	}
 }
 
-// keepAlive renews the lock periodically until it is released or lost.
-func (l *Lock) keepAlive() {
-	// With this interval, two renewals in a row can fail without the lock expiring.
-	interval := l.ttl * 3 / 10
-	next := l.until.Load().Add(interval - l.ttl)
-	for {
+// keepAlive renews the lock whenever its last renewal reaches the given age, until the lock is released or lost.
+func (l *Lock) keepAlive(age time.Duration) {
+	for retryAt := time.Now(); l.ctx.Err() == nil; {
 		until := *l.until.Load()
-		if !sleep(l.ctx, min(time.Until(next), time.Until(until))) {
-			return
-		}
-		began := time.Now()
-		if !began.Before(until) {
+		left := time.Until(until)
+		if left <= 0 {
 			l.end(ErrLockLost)
 			return
 		}
-		ctx, cancel := context.WithTimeout(l.ctx, min(interval, until.Sub(began)))
+		if pause := max(left-(l.ttl-age), time.Until(retryAt)); pause > 0 {
+			_ = sleep(l.ctx, min(pause, left)) // The loop ends if the lock has.
+			continue
+		}
+		ctx, cancel := context.WithDeadline(l.ctx, until)
 		held, err := l.touch(ctx)
 		cancel()
-		switch {
-		case err != nil:
-			next = time.Now().Add(interval / 10)
-		case held:
-			next = began.Add(interval)
-		default:
+		if err == nil && !held {
 			l.end(ErrLockLost)
-			return
 		}
+		retryAt = time.Now().Add(l.ttl * 3 / 100)
 	}
 }
 
@@ -395,7 +390,10 @@ func (l *Lock) touch(ctx context.Context) (held bool, err error) {
 
 func (l *Lock) heldSince(sent time.Time) {
 	until := sent.Add(l.ttl)
-	l.until.Store(&until)
+	// Renewals can overlap, so an older one may end last.
+	for old := l.until.Load(); (old == nil || old.Before(until)) && !l.until.CompareAndSwap(old, &until); {
+		old = l.until.Load()
+	}
 }
 
 // isSuperseded reports whether a write with the lock's causal context failed because another client has written the

@@ -206,3 +206,25 @@ func TestLockIsFreeAfterCancellationAtAnyStep(t *testing.T) {
 		})
 	}
 }
+
+func TestLockOutlivesARenewalThatIsStillInFlightWhenTheNextStarts(t *testing.T) {
+	var touches atomic.Int32
+	second, first := make(chan struct{}), make(chan error, 1)
+	lock, _ := lockOf(t, func(ctx context.Context) (*kindredv1.TouchResponse, error) {
+		switch touches.Add(1) {
+		case 1:
+			select {
+			case <-second:
+			case <-ctx.Done():
+			}
+			first <- ctx.Err()
+		case 2:
+			close(second)
+			<-ctx.Done()
+		}
+		return &kindredv1.TouchResponse{Applied: true}, ctx.Err()
+	}, WithLockTTL(4*time.Second))
+	if err := <-first; err != nil || !lock.Held() {
+		t.Errorf("the first renewal ended with %v; held: %v", err, lock.Held())
+	}
+}

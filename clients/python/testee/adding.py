@@ -11,7 +11,7 @@ import kindred
 from testee import codec
 from testee.codec import Json
 
-_BURST_THREADS_MAX = 2_000
+_BURST_THREADS_MAX = 600
 
 
 class _Adder:

@@ -197,6 +197,11 @@ def test_renews_a_lock_until_a_touch_is_rejected() -> None:
     assert [request.context for request in touches] == [b"written"] * 4  # type: ignore[attr-defined]
 
 
+def test_a_slow_renewal_gets_as_long_as_the_timeout_and_the_lease_allow() -> None:
+    world, holding = kept(lambda _: rejected(Reason.CONFLICT))
+    assert world.calls[1].timeout == pytest.approx(min(7, holding.operations.settings.timeout))
+
+
 def test_unconfirmed_lock_is_lost_before_it_expires() -> None:
     confirmed: list[float] = []
 

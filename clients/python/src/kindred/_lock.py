@@ -32,9 +32,10 @@ from kindred.errors import ClientClosedError, ForkError, InvalidRequestError, Ki
 from kindred.v1 import kv_pb2, types_pb2
 from kindred.values import Context, Found
 
-# The fraction of the TTL after which the lock is renewed. Two renewals in a row can fail without the lock
-# expiring.
-_TOUCH_AFTER = 0.3
+# The fractions of the TTL after which the lock is renewed. A slow renewal may still succeed, so it isn't
+# canceled. If it takes too long, a second one starts alongside it.
+RENEWAL_AGES = (0.3, 0.6)
+_RETRY_AFTER = 0.03
 
 # How many attached keys a lock remembers, and the server's limit on the keys in one read of them.
 _ATTACHED_KEYS_MAX = 1_000
@@ -296,27 +297,23 @@ def _is_transient(error: KindredError, *, first_try: bool) -> bool:
     return Failure(error.code, error.message, error.detail).transient
 
 
-def keep(holding: Holding) -> Steps[None]:
-    """Renews the lock periodically, unless its lifetime is fixed. Returns when it is lost or released."""
-    operations = holding.operations
-    interval = holding.ttl.total_seconds() * _TOUCH_AFTER
-    # Schedule the first renewal one interval after the start of the lease.
-    due = holding.until - holding.ttl.total_seconds() + interval if holding.renews else math.inf
-    while True:
-        yield Sleep(max(0.0, min(due, holding.until) - operations.clock()))
-        left = holding.until - operations.clock()
-        if holding.released or left <= 0:
-            return
-        if not holding.renews:
-            continue  # The timer fired early.
-        due = operations.clock() + interval
+def keep(holding: Holding, age: float = RENEWAL_AGES[0]) -> Steps[None]:
+    """Renews the lock at this fraction of its TTL, unless that is fixed, until it is lost or released."""
+    operations, ttl = holding.operations, holding.ttl.total_seconds()
+    retry_at = -math.inf
+    while not holding.released and (left := holding.until - operations.clock()) > 0:
+        due = max(holding.until - ttl * (1 - age), retry_at) if holding.renews else math.inf
+        if (pause := min(due - operations.clock(), left)) > 0:
+            if (yield Sleep(pause)):
+                return
+            continue
         try:
-            if not (yield from _touch(holding, _within(operations, min(interval, left)))):
+            if not (yield from _touch(holding, _within(operations, left))):
                 return
         except ClientClosedError:
             return
         except KindredError:
-            due = operations.clock() + interval / 10
+            retry_at = operations.clock() + ttl * _RETRY_AFTER
 
 
 def release(holding: Holding) -> Steps[None]:
@@ -352,7 +349,7 @@ def _touch(holding: Holding, operations: Operations) -> Steps[bool]:
             return False
         raise
     if touched.applied:
-        holding.until = sent + holding.ttl.total_seconds()
+        holding.until = max(holding.until, sent + holding.ttl.total_seconds())
     return touched.applied
 
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class AsyncLock:
-    """A lock that is held until it is released or lost. By default, a background task renews it.
+    """A lock that is held until it is released or lost. By default, background tasks renew it.
 
     A paused process can lose the lock without noticing. To stay safe, send `token` with every request to
     the protected resource. The resource must remember the highest token it has seen and reject lower ones.
@@ -31,7 +31,7 @@ class AsyncLock:
         """An event that is set when the lock is lost or released. Stop the protected work when it is set."""
         self._connections = connections
         self._holding = holding
-        self._renewer = asyncio.create_task(self._renew())
+        self._renewers = [asyncio.create_task(self._renew(age)) for age in _lock.RENEWAL_AGES]
 
     @property
     def held(self) -> bool:
@@ -52,8 +52,7 @@ class AsyncLock:
         The release continues if the task is canceled. If it fails, the lock expires after its TTL.
         """
         self._holding.released = True
-        self._renewer.cancel()
-        self.lost.set()
+        self._end()
         await asyncio.shield(self._connections.clean_up(_lock.release(self._holding)))
 
     async def __aenter__(self) -> Self:
@@ -64,12 +63,17 @@ class AsyncLock:
     ) -> None:
         await self.release()
 
-    async def _renew(self) -> None:
+    async def _renew(self, age: float) -> None:
         try:
             with self._connections.following(self._holding.operations, self._holding.bucket):
-                await self._connections.run(_lock.keep(self._holding))
+                await self._connections.run(_lock.keep(self._holding, age))
         finally:
-            self.lost.set()
+            self._end()
+
+    def _end(self) -> None:
+        self.lost.set()
+        for renewer in self._renewers:
+            renewer.cancel()
 
 
 async def _wait_for_turn(connections: Connections, turn: Turn) -> bool:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class Lock:
-    """A lock that is held until it is released or lost. By default, a background thread renews it.
+    """A lock that is held until it is released or lost. By default, background threads renew it.
 
     A paused process can lose the lock without noticing. To stay safe, send `token` with every request to
     the protected resource. The resource must remember the highest token it has seen and reject lower ones.
@@ -33,7 +33,8 @@ class Lock:
         self._connections = connections
         self._holding = holding
         self._released = Cancellation()
-        threading.Thread(target=self._renew, name=f"kindred lock {holding.name}", daemon=True).start()
+        for age in _lock.RENEWAL_AGES:
+            threading.Thread(target=self._renew, args=(age,), name=f"kindred lock {holding.name}", daemon=True).start()
 
     @property
     def held(self) -> bool:
@@ -66,12 +67,13 @@ class Lock:
     ) -> None:
         self.release()
 
-    def _renew(self) -> None:
+    def _renew(self, age: float) -> None:
         try:
             with self._connections.following(self._holding.operations, self._holding.bucket):
-                self._connections.run(_lock.keep(self._holding), self._released)
+                self._connections.run(_lock.keep(self._holding, age), self._released)
         finally:
             self.lost.set()
+            self._released.cancel()
 
 
 def _wait_for_turn(connections: Connections, cancellation: Cancellation | None, turn: Turn) -> bool:
