@@ -34,7 +34,9 @@ class Lock:
         self._holding = holding
         self._released = Cancellation()
         for age in _lock.RENEWAL_AGES:
-            threading.Thread(target=self._renew, args=(age,), name=f"kindred lock {holding.name}", daemon=True).start()
+            threading.Thread(
+                target=self._renew, args=(age,), name=f"kindred lock {holding.name}", daemon=True
+            ).start()
 
     @property
     def held(self) -> bool:

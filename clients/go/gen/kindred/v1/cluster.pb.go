@@ -708,8 +708,8 @@ type ChangePlan struct {
 	MapNumber uint64 `protobuf:"varint,2,opt,name=map_number,json=mapNumber,proto3" json:"map_number,omitempty"`
 	// The number of partition copies that move to another node.
 	CopiesMoved uint32 `protobuf:"varint,3,opt,name=copies_moved,json=copiesMoved,proto3" json:"copies_moved,omitempty"`
-	// The total number of partition copies: the number of partitions times the replication factor. In a cluster with
-	// regions, all counts in the plan are summed over the distinct placements of the buckets.
+	// The total number of partition copies: the number of partitions times the replication factor. All counts in the
+	// plan are summed over the distinct placements of the buckets.
 	Copies uint32 `protobuf:"varint,4,opt,name=copies,proto3" json:"copies,omitempty"`
 	// All members, including joining and leaving nodes, sorted by ID.
 	Members []*PlannedMember `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`

@@ -151,8 +151,8 @@ const (
 	// Returns no rows, only the totals in `ScanResponse.progress`.
 	ScanRequest_CONTENT_COUNT ScanRequest_Content = 3
 	// Returns one row for each key group that contains a value. `Key.group_key` is empty in these rows, and the groups
-	// are returned in no particular order. The scan skips from one group to the next instead of reading every key.
-	// `range` must specify only the bucket.
+	// are sorted by their length and then by their bytes. The scan skips from one group to the next instead of reading
+	// every key. `range` must specify only the bucket.
 	ScanRequest_CONTENT_GROUPS ScanRequest_Content = 4
 )
 
@@ -2761,7 +2761,8 @@ type TransactResponse struct {
 	// Whether this is the outcome of an earlier call with the same request ID.
 	Replayed bool `protobuf:"varint,4,opt,name=replayed,proto3" json:"replayed,omitempty"`
 	// The new counts of the `count` counters that the mutations changed, in the order of the mutations. The list is empty
-	// if the transaction was not applied. It leaves out the keys that the caller may not read.
+	// if the transaction was not applied. It leaves out the keys that the caller may not read. If `replayed` is true, it
+	// may be empty after a change of the leader, or if the counts have more than 500 digits in total.
 	Counts        []*NewCount `protobuf:"bytes,5,rep,name=counts,proto3" json:"counts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3590,8 +3591,8 @@ type ScanRequest struct {
 	// `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
 	Options *ReadOptions `protobuf:"bytes,3,opt,name=options,proto3" json:"options,omitempty"`
 	// The `ScanResponse.resume_token` to resume from, at most 2 KiB. The token must come from a scan with the same range,
-	// content and direction. Otherwise, the call fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty, which
-	// starts the scan from the beginning.
+	// content, delimiter and direction. Otherwise, the call fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default:
+	// empty, which starts the scan from the beginning.
 	ResumeToken []byte `protobuf:"bytes,4,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
 	// The maximum number of rows to return, which are the first ones in the scan's order. Default: 0, which means no limit.
 	Limit uint64 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
@@ -3859,7 +3860,8 @@ func (x *ScanRow) GetFolder() bool {
 // The progress of a scan.
 type ScanProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The fraction of the bucket that has been scanned, from 0 to 1.
+	// An estimate of the fraction of the range that has been scanned, from 0 to 1. It assumes that the keys are spread
+	// evenly between the first and the last one. It stays 0 until the end if the node has no estimate.
 	Fraction float64 `protobuf:"fixed64,1,opt,name=fraction,proto3" json:"fraction,omitempty"`
 	// The number of keys found so far. This field is set even if the scan uses `CONTENT_COUNT`.
 	Rows uint64 `protobuf:"varint,2,opt,name=rows,proto3" json:"rows,omitempty"`

@@ -55,7 +55,8 @@ type OperationServiceClient interface {
 	// already running eight barriers, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member is
 	// unreachable, the operation fails, and its error names the member.
 	StartBarrier(ctx context.Context, in *StartBarrierRequest, opts ...grpc.CallOption) (*StartBarrierResponse, error)
-	// Returns one operation.
+	// Returns one operation. If it is a range deletion that is running on this node, the call first waits a moment for
+	// its end.
 	GetOperation(ctx context.Context, in *GetOperationRequest, opts ...grpc.CallOption) (*GetOperationResponse, error)
 	// Returns the history of a node or a machine, newest first. It leaves out the shards that are down.
 	ListOperations(ctx context.Context, in *ListOperationsRequest, opts ...grpc.CallOption) (*ListOperationsResponse, error)
@@ -180,7 +181,8 @@ type OperationServiceServer interface {
 	// already running eight barriers, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member is
 	// unreachable, the operation fails, and its error names the member.
 	StartBarrier(context.Context, *StartBarrierRequest) (*StartBarrierResponse, error)
-	// Returns one operation.
+	// Returns one operation. If it is a range deletion that is running on this node, the call first waits a moment for
+	// its end.
 	GetOperation(context.Context, *GetOperationRequest) (*GetOperationResponse, error)
 	// Returns the history of a node or a machine, newest first. It leaves out the shards that are down.
 	ListOperations(context.Context, *ListOperationsRequest) (*ListOperationsResponse, error)

@@ -473,8 +473,8 @@ class ChangePlan(_message.Message):
     copies_moved: _builtins.int
     """The number of partition copies that move to another node."""
     copies: _builtins.int
-    """The total number of partition copies: the number of partitions times the replication factor. In a cluster with
-    regions, all counts in the plan are summed over the distinct placements of the buckets.
+    """The total number of partition copies: the number of partitions times the replication factor. All counts in the
+    plan are summed over the distinct placements of the buckets.
     """
     @_builtins.property
     def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___PlannedMember]:

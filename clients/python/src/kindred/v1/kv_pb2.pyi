@@ -1455,7 +1455,8 @@ class TransactResponse(_message.Message):
     @_builtins.property
     def counts(self) -> _containers.RepeatedCompositeFieldContainer[Global___NewCount]:
         """The new counts of the `count` counters that the mutations changed, in the order of the mutations. The list is empty
-        if the transaction was not applied. It leaves out the keys that the caller may not read.
+        if the transaction was not applied. It leaves out the keys that the caller may not read. If `replayed` is true, it
+        may be empty after a change of the leader, or if the counts have more than 500 digits in total.
         """
 
     def __init__(
@@ -1892,8 +1893,8 @@ class ScanRequest(_message.Message):
         """Returns no rows, only the totals in `ScanResponse.progress`."""
         CONTENT_GROUPS: ScanRequest._Content.ValueType  # 4
         """Returns one row for each key group that contains a value. `Key.group_key` is empty in these rows, and the groups
-        are returned in no particular order. The scan skips from one group to the next instead of reading every key.
-        `range` must specify only the bucket.
+        are sorted by their length and then by their bytes. The scan skips from one group to the next instead of reading
+        every key. `range` must specify only the bucket.
         """
 
     class Content(_Content, metaclass=_ContentEnumTypeWrapper):
@@ -1909,8 +1910,8 @@ class ScanRequest(_message.Message):
     """Returns no rows, only the totals in `ScanResponse.progress`."""
     CONTENT_GROUPS: ScanRequest.Content.ValueType  # 4
     """Returns one row for each key group that contains a value. `Key.group_key` is empty in these rows, and the groups
-    are returned in no particular order. The scan skips from one group to the next instead of reading every key.
-    `range` must specify only the bucket.
+    are sorted by their length and then by their bytes. The scan skips from one group to the next instead of reading
+    every key. `range` must specify only the bucket.
     """
 
     RANGE_FIELD_NUMBER: _builtins.int
@@ -1926,8 +1927,8 @@ class ScanRequest(_message.Message):
     """What to return for each key. Default: `CONTENT_KEYS`."""
     resume_token: _builtins.bytes
     """The `ScanResponse.resume_token` to resume from, at most 2 KiB. The token must come from a scan with the same range,
-    content and direction. Otherwise, the call fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty, which
-    starts the scan from the beginning.
+    content, delimiter and direction. Otherwise, the call fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default:
+    empty, which starts the scan from the beginning.
     """
     limit: _builtins.int
     """The maximum number of rows to return, which are the first ones in the scan's order. Default: 0, which means no limit."""
@@ -2090,7 +2091,9 @@ class ScanProgress(_message.Message):
     ROWS_FIELD_NUMBER: _builtins.int
     BYTES_FIELD_NUMBER: _builtins.int
     fraction: _builtins.float
-    """The fraction of the bucket that has been scanned, from 0 to 1."""
+    """An estimate of the fraction of the range that has been scanned, from 0 to 1. It assumes that the keys are spread
+    evenly between the first and the last one. It stays 0 until the end if the node has no estimate.
+    """
     rows: _builtins.int
     """The number of keys found so far. This field is set even if the scan uses `CONTENT_COUNT`."""
     bytes: _builtins.int

@@ -115,7 +115,8 @@ class OperationServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def GetOperation(self, request, context):
-        """Returns one operation.
+        """Returns one operation. If it is a range deletion that is running on this node, the call first waits a moment for
+        its end.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

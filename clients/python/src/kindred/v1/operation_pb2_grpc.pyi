@@ -57,7 +57,9 @@ class OperationServiceStub:
     unreachable, the operation fails, and its error names the member.
     """
     GetOperation: _grpc.UnaryUnaryMultiCallable[_operation_pb2.GetOperationRequest, _operation_pb2.GetOperationResponse]
-    """Returns one operation."""
+    """Returns one operation. If it is a range deletion that is running on this node, the call first waits a moment for
+    its end.
+    """
     ListOperations: _grpc.UnaryUnaryMultiCallable[_operation_pb2.ListOperationsRequest, _operation_pb2.ListOperationsResponse]
     """Returns the history of a node or a machine, newest first. It leaves out the shards that are down."""
     CancelOperation: _grpc.UnaryUnaryMultiCallable[_operation_pb2.CancelOperationRequest, _operation_pb2.CancelOperationResponse]
@@ -99,7 +101,9 @@ class OperationServiceAsyncStub(OperationServiceStub):
     unreachable, the operation fails, and its error names the member.
     """
     GetOperation: _aio.UnaryUnaryMultiCallable[_operation_pb2.GetOperationRequest, _operation_pb2.GetOperationResponse]  # type: ignore[assignment]
-    """Returns one operation."""
+    """Returns one operation. If it is a range deletion that is running on this node, the call first waits a moment for
+    its end.
+    """
     ListOperations: _aio.UnaryUnaryMultiCallable[_operation_pb2.ListOperationsRequest, _operation_pb2.ListOperationsResponse]  # type: ignore[assignment]
     """Returns the history of a node or a machine, newest first. It leaves out the shards that are down."""
     CancelOperation: _aio.UnaryUnaryMultiCallable[_operation_pb2.CancelOperationRequest, _operation_pb2.CancelOperationResponse]  # type: ignore[assignment]
@@ -158,7 +162,9 @@ class OperationServiceServicer:
         request: _operation_pb2.GetOperationRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_operation_pb2.GetOperationResponse, _abc.Awaitable[_operation_pb2.GetOperationResponse]]:
-        """Returns one operation."""
+        """Returns one operation. If it is a range deletion that is running on this node, the call first waits a moment for
+        its end.
+        """
 
     def ListOperations(
         self,
