@@ -52,9 +52,6 @@ type BucketSettings struct {
 	SiblingsWarn, SiblingsMax int
 	// ValueBytesMax limits the size of [Value.Data].
 	ValueBytesMax int
-	// History is the number of writes that each key's history keeps, and HistoryAge is how long it keeps a replaced one.
-	History    int
-	HistoryAge time.Duration
 }
 
 // named returns the nonzero settings, with the names and values that a configuration file uses.
@@ -72,8 +69,6 @@ func (s BucketSettings) named() map[string]string {
 		"siblings_warn":   s.SiblingsWarn,
 		"siblings_max":    s.SiblingsMax,
 		"value_bytes_max": s.ValueBytesMax,
-		"history":         s.History,
-		"history_ms":      millisecondsText(s.HistoryAge),
 	} {
 		if text := fmt.Sprint(value); text != "0" && text != "UNSPECIFIED" {
 			settings[name] = strings.ToLower(strings.ReplaceAll(text, "_", "-"))
@@ -114,6 +109,34 @@ func (s RegionalBucketSettings) named() map[string]string {
 	return settings
 }
 
+// HistorySettings makes a bucket keep the history of its keys. See [Client.EnsureBucketWithHistory].
+type HistorySettings struct {
+	// Writes is the number of writes that each key keeps.
+	Writes int
+	// Age is how long a key keeps a write after it has been replaced. The default is seven days.
+	Age time.Duration
+}
+
+// AnyBucketSettings is a [BucketSettings] or a [RegionalBucketSettings].
+type AnyBucketSettings interface{ named() map[string]string }
+
+// allSettings holds every setting of a bucket.
+type allSettings struct {
+	RegionalBucketSettings
+	history HistorySettings
+}
+
+// addTo adds the nonzero settings to a map from [AnyBucketSettings].
+func (h HistorySettings) addTo(settings map[string]string) map[string]string {
+	if h.Writes != 0 {
+		settings["history"] = strconv.Itoa(h.Writes)
+	}
+	if h.Age != 0 {
+		settings["history_ms"] = millisecondsText(h.Age)
+	}
+	return settings
+}
+
 // createAttemptsMax limits how often EnsureBucket retries while other changes to the cluster are winning the race.
 const createAttemptsMax = 10
 
@@ -129,6 +152,16 @@ func (c *Client) EnsureBucket(ctx context.Context, name string, settings BucketS
 
 // EnsureRegionalBucket is like [Client.EnsureBucket], and also takes the settings of a cluster with regions.
 func (c *Client) EnsureRegionalBucket(ctx context.Context, name string, settings RegionalBucketSettings) (created bool, err error) {
+	return c.EnsureBucketWithHistory(ctx, name, settings, HistorySettings{})
+}
+
+// EnsureBucketWithHistory is like [Client.EnsureBucket], and also takes the settings of the history.
+func (c *Client) EnsureBucketWithHistory(
+	ctx context.Context, name string, settings AnyBucketSettings, history HistorySettings,
+) (created bool, err error) {
+	if settings == nil {
+		settings = BucketSettings{}
+	}
 	op := operation{name: "ensure bucket", write: true, atMostOnce: true, key: Key{Bucket: name}}
 	if name == "" {
 		return false, invalidArgument(op, "name", "must not be empty")
@@ -136,13 +169,13 @@ func (c *Client) EnsureRegionalBucket(ctx context.Context, name string, settings
 	if err := op.invalidKey(); err != nil {
 		return false, err
 	}
-	request := &kindredv1.CreateBucketRequest{Name: name, Settings: settings.named()}
+	request := &kindredv1.CreateBucketRequest{Name: name, Settings: history.addTo(settings.named())}
 	// failed is the error of the last attempt to create the bucket, or of an earlier attempt that may still take effect.
 	var failed error
 	for tries := 1; ; tries++ {
 		existing, err := c.bucketSettings(ctx, name, nil)
 		if err == nil {
-			if err := settingsMismatch(op, request, existing.named()); err != nil {
+			if err := settingsMismatch(op, request, existing.history.addTo(existing.named())); err != nil {
 				return false, err
 			}
 			return false, c.awaitBucket(ctx, name)
@@ -216,12 +249,13 @@ func (c *Client) awaitBucket(ctx context.Context, name string) error {
 }
 
 // bucketSettings reads a bucket's settings from the given endpoint, or from any endpoint if at is nil.
-func (c *Client) bucketSettings(ctx context.Context, name string, at *endpoint) (RegionalBucketSettings, error) {
+func (c *Client) bucketSettings(ctx context.Context, name string, at *endpoint) (allSettings, error) {
 	get := func(ctx context.Context, conn grpc.ClientConnInterface, to grpc.CallOption) (*kindredv1.GetBucketResponse, error) {
 		return kindredv1.NewBucketServiceClient(conn).GetBucket(ctx, &kindredv1.GetBucketRequest{Name: name}, to)
 	}
 	response, err := invoke(ctx, c, operation{name: "get bucket", at: at, optional: at != nil}, get)
-	return settingsFromProto(response.GetBucket()), err
+	b := response.GetBucket()
+	return allSettings{settingsFromProto(b), HistorySettings{int(b.GetHistory()), b.GetHistoryAge().AsDuration()}}, err
 }
 
 func settingsFromProto(b *kindredv1.Bucket) RegionalBucketSettings {
@@ -244,8 +278,6 @@ func settingsFromProto(b *kindredv1.Bucket) RegionalBucketSettings {
 		SiblingsWarn:   int(b.GetWarnSiblings()),
 		SiblingsMax:    int(b.GetMaxSiblings()),
 		ValueBytesMax:  int(b.GetMaxValueBytes()),
-		History:        int(b.GetHistory()),
-		HistoryAge:     b.GetHistoryAge().AsDuration(),
 	}
 	return settings
 }

@@ -48,11 +48,11 @@ func (n newestOption) applyToHistory(r *kindredv1.GetHistoryRequest) {
 type HistoryCut int32
 
 const (
-	// CutNone means that no write is missing within the bucket's HistoryAge.
+	// CutNone means that no write is missing within [HistorySettings.Age].
 	CutNone = HistoryCut(kindredv1.GetHistoryResponse_CUT_UNSPECIFIED)
-	// CutCount means that the key has had more writes than the bucket's History.
+	// CutCount means that the key has had more writes than [HistorySettings.Writes].
 	CutCount = HistoryCut(kindredv1.GetHistoryResponse_CUT_COUNT)
-	// CutAge means that earlier writes are older than the bucket's HistoryAge, or than its history.
+	// CutAge means that earlier writes are older than [HistorySettings.Age], or than the bucket's history.
 	CutAge = HistoryCut(kindredv1.GetHistoryResponse_CUT_AGE)
 	// CutBytes means that the entries have reached the limit of about 1 MiB for each key.
 	CutBytes = HistoryCut(kindredv1.GetHistoryResponse_CUT_BYTES)
@@ -92,7 +92,7 @@ type History[T any] struct {
 	Context CausalContext
 }
 
-// History returns the writes of a key. The bucket must have the setting [BucketSettings.History].
+// History returns the writes of a key. The bucket must have [HistorySettings].
 func (c *Client) History(ctx context.Context, bucket, key string, opts ...HistoryOption) (History[Value], error) {
 	return readHistory(ctx, c, Key{bucket, key}, opts, func(value Value) (Value, error) { return value, nil })
 }

@@ -103,7 +103,7 @@ type RevertResult struct {
 }
 
 // Revert restores a key to a [Point], or else to its state before the latest write. A revert is a new write, and never
-// replaces a change that it hasn't read. The bucket must have the setting [BucketSettings.History].
+// replaces a change that it hasn't read. The bucket must have [HistorySettings].
 func (c *Client) Revert(ctx context.Context, bucket, key string, opts ...RevertOption) (RevertResult, error) {
 	op := operation{name: "revert", write: true, key: Key{bucket, key}}
 	if err := op.invalidKey(); err != nil {

@@ -198,15 +198,18 @@ func putResultFromProto(r *kindredv1.PutResponse) *WriteResult {
 }
 
 func deleteResultFromProto(r *kindredv1.DeleteResponse) *WriteResult {
-	return &WriteResult{
+	result := &WriteResult{
 		Context:      CausalContext{r.GetContext()},
 		Dot:          dotFromProto(r.GetDot()),
 		VersionsHeld: int(r.GetVersionsHeld()),
 		Report:       writeReportFromProto(r.GetReport()),
 		Revision:     r.GetRevision(),
 		Previous:     optionalState(r.GetPrevious()),
-		Existed:      r.Existed,
 	}
+	if r != nil {
+		result.Existed = r.Existed
+	}
+	return result
 }
 
 func optionalState(r *kindredv1.GetResponse) GetResult {

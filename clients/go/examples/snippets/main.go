@@ -174,7 +174,7 @@ func main() {
 	if err := orders(brief, client); !errors.Is(err, context.DeadlineExceeded) {
 		explain(err)
 	}
-	if _, err := client.EnsureBucket(ctx, "go-flags", kindred.BucketSettings{History: 20}); err != nil {
+	if _, err := client.EnsureBucketWithHistory(ctx, "go-flags", kindred.BucketSettings{}, kindred.HistorySettings{Writes: 20}); err != nil {
 		explain(err)
 	}
 	if err := undo(ctx, kindred.NewBucket[bool](client, "go-flags")); err != nil {

@@ -269,13 +269,13 @@ func onOrder(ctx context.Context, client *kindred.Client, a typedArguments) (any
 }
 
 func ensureBucket(ctx context.Context, client *kindred.Client, r *request) (_ any, err error) {
-	settings := kindred.BucketSettings{DefaultTTL: milliseconds(r.DefaultTTLMs), History: r.History, HistoryAge: milliseconds(r.HistoryMs)}
+	settings := kindred.BucketSettings{DefaultTTL: milliseconds(r.DefaultTTLMs)}
 	if r.ConflictPolicy != "" {
 		settings.ConflictPolicy, err = named(r.ConflictPolicy, kindred.PolicySiblings, kindred.PolicyLastWriteWins, kindred.PolicyLinearizable)
 		if err != nil {
 			return nil, err
 		}
 	}
-	created, err := client.EnsureBucket(ctx, r.Bucket, settings)
+	created, err := client.EnsureBucketWithHistory(ctx, r.Bucket, settings, kindred.HistorySettings{Writes: r.History, Age: milliseconds(r.HistoryMs)})
 	return object{"created": created}, err
 }
