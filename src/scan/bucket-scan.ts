@@ -18,8 +18,9 @@ import type { KeyPages } from './key-pages.ts';
 import { type OrderedKeys, scanInOrder } from './ordered-scan.ts';
 import { OwnPages, PeerPages } from './page-calls.ts';
 import type { PageClient, PartitionPages } from './partition-pages.ts';
-import type { ScannedContent, ScannedOwners } from './partition-scan.ts';
+import type { ScannedContent } from './partition-scan.ts';
 import { type BucketScanOptions, type FoundKeys, type ScanBucket, scanRange } from './range-scan.ts';
+import type { ScannedOwners } from './replica-choice.ts';
 import { type ReplicaSets, replicaSetsIn, singlePartition } from './replica-sets.ts';
 
 export interface BucketScanDependencies extends Pick<NodeContext, 'env' | 'layout'> {

@@ -10,7 +10,8 @@ import type { RowQueue } from './core/merged-rows.ts';
 import type { KeysClient, KeysResponse } from './key-page-calls.ts';
 import type { KeysRequest } from './key-pages.ts';
 import { pageReadMax, pageRecordsMax } from './partition-pages.ts';
-import type { PageMeter, ScannedOwners } from './partition-scan.ts';
+import type { PageMeter } from './partition-scan.ts';
+import type { ScannedOwners } from './replica-choice.ts';
 import {
   attemptsMax,
   newerMap,

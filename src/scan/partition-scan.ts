@@ -18,7 +18,6 @@ import {
   type RecordRange,
   rangeThrough,
 } from '../core/layout/key-range.ts';
-import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { isStatusKey } from '../core/linearizable/status-key.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { sleep } from '../env/async.ts';
@@ -33,7 +32,9 @@ import {
   ReplicaChoice,
   type ReplicaChoiceDependencies,
   ReplicaFailures,
+  type ReplicaMerge,
   type Replicas,
+  type ScannedOwners,
 } from './replica-choice.ts';
 
 /** Limits a scan's reads to its caller's quota, and is told what they cost. */
@@ -42,15 +43,6 @@ export interface PageMeter {
   readonly readMax: ReadAmount;
   readonly pagesPerStep: number;
   pageRead(cost: PageCost): void;
-}
-
-/** A partition's replicas, and how many of them must respond. */
-export interface ScannedOwners {
-  readonly ownerClass: OwnerClass;
-  readonly groups: readonly ResponseGroup[];
-  readonly mapVersion: number;
-  /** True for a linearizable bucket, where a new store is in no group until it has caught up. */
-  readonly areVoters?: boolean;
 }
 
 export interface PartitionScanDependencies extends ReplicaChoiceDependencies {
@@ -63,15 +55,6 @@ export interface ScanWitnesses {
   /** Returns the witnesses among a partition's voting stores, all of which must respond, or `undefined` if any majority will do. */
   quorumsOf(groups: AcceptorGroups): readonly ResponseGroup[] | undefined;
   drop(node: NodeId, problem: string): void;
-}
-
-/** Makes a scan rely only on complete partitions, and only on the replicas that it has listed. */
-export interface ReplicaMerge {
-  /** True to read whichever replicas are up, and to skip a partition that has none. */
-  readonly allowsIncomplete: boolean;
-  /** Combines one or more records of a key. */
-  /** Returns `undefined` if the key must be read instead. */
-  merge(records: readonly Uint8Array[]): Uint8Array | undefined;
 }
 
 export interface ScannedContent<Read> {

@@ -16,14 +16,32 @@ import {
   unmetLevel,
 } from '../core/failure.ts';
 import type { NodeId } from '../core/identity.ts';
+import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { areRegional, isReliable, type PartitionState } from '../core/partition-state.ts';
 import { sleep } from '../env/async.ts';
 import { completeGroups, exportAdvice } from './core/export-replicas.ts';
-import type { ReplicaMerge, ScannedOwners } from './partition-scan.ts';
 
 export interface ReplicaChoiceDependencies extends Pick<NodeContext, 'env' | 'layout'> {
   /** Returns the nodes that are up, nearest first. */
   readonly nearest: (nodes: readonly NodeId[]) => readonly NodeId[];
+}
+
+/** A partition's replicas, and how many of them must respond. */
+export interface ScannedOwners {
+  readonly ownerClass: OwnerClass;
+  readonly groups: readonly ResponseGroup[];
+  readonly mapVersion: number;
+  /** True for a linearizable bucket, where a new store is in no group until it has caught up. */
+  readonly areVoters?: boolean;
+}
+
+/** Makes a scan rely only on complete partitions, and only on the replicas that it has listed. */
+export interface ReplicaMerge {
+  /** True to read whichever replicas are up, and to skip a partition that has none. */
+  readonly allowsIncomplete: boolean;
+  /** Combines one or more records of a key. */
+  /** Returns `undefined` if the key must be read instead. */
+  merge(records: readonly Uint8Array[]): Uint8Array | undefined;
 }
 
 export type Replicas = readonly [NodeId, ...NodeId[]];

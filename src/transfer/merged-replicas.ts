@@ -12,8 +12,8 @@ import { crc32 } from '../env/crc32.ts';
 import { hash64 } from '../env/xxhash.ts';
 import { checkLease, withLeaseExpiry } from '../linearizable/core/lease.ts';
 import type { ScanDependencies } from '../scan/api/scan-stream.ts';
-import type { ReplicaMerge } from '../scan/partition-scan.ts';
 import { scanStart } from '../scan/range-scan.ts';
+import type { ReplicaMerge } from '../scan/replica-choice.ts';
 
 /** The newest version of a linearizable key may be uncommitted, so only an incomplete export may use the result for such a bucket. */
 export function replicaMerge({ conflictPolicy }: Bucket, allowsIncomplete: boolean): ReplicaMerge {

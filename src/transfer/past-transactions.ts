@@ -5,8 +5,8 @@
 
 import { OperationError } from '../core/failure.ts';
 import { statusKeyRange } from '../core/linearizable/status-key.ts';
-import type { ReplicaMerge } from '../scan/partition-scan.ts';
 import { type ScanBucket, scanStart } from '../scan/range-scan.ts';
+import type { ReplicaMerge } from '../scan/replica-choice.ts';
 
 /** Resolves with `undefined` if a partition is unavailable or the call is canceled. */
 export async function hasHadTransactions(

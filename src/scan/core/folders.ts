@@ -13,7 +13,7 @@ export interface FolderRule {
 
 export const delimiterBytesMax = 16;
 
-/** Returns the folder that holds a key, or `undefined` if the key is listed by itself. */
+/** Returns the folder that holds a key, or `undefined` if the key has its own row. */
 export function folderOf(rule: FolderRule | undefined, recordKey: Uint8Array): Uint8Array | undefined {
   if (rule === undefined) return undefined;
   const { offset, delimiter } = rule;

@@ -1,7 +1,7 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { encodeRecord } from '../../core/causality/record-codec.ts';
-import { partitionId } from '../../core/identity.ts';
+import { partitionId, replicaId } from '../../core/identity.ts';
 import { recordKeyOf, recordKeysOf, splitRecordKey } from '../../core/layout/record-key.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import type { StorageEngine } from '../engine.ts';
@@ -17,7 +17,7 @@ const partitionOf = (recordKey: Uint8Array) => partitionId((recordKey.at(-1) as 
 
 /** Returns a record with one version, which is a deletion if it has no value. */
 function recordOf(value?: string): Uint8Array {
-  const dot = { replica: 1, epoch: 1, counter: 1 };
+  const dot = { replica: replicaId(1), epoch: 1, counter: 1 };
   const bytes = value === undefined ? undefined : Buffer.from(value);
   const version = { dot, clock: [], value: bytes, writtenAt: 1, expiresAt: undefined, requestId: undefined };
   return encodeRecord({ clock: [dot], versions: [version] }, crc32);

@@ -23,7 +23,7 @@ import {
 import { EngineError, type EngineOperation } from '../engine.ts';
 import { openValue, sealValue } from '../value-envelope.ts';
 import { entryBlocks } from './entry-blocks.ts';
-import type { StoredPage } from './record-store.ts';
+import type { IndexWriter, StoredPage } from './record-store.ts';
 import type { StoreDependencies } from './store-dependencies.ts';
 
 export const keyIndexPrefix = 0x0c;
@@ -49,7 +49,7 @@ const positionKey = Uint8Array.of(keyIndexPrefix);
 const noBytes = new Uint8Array(0);
 const unsynced = { sync: false } as const;
 
-export class KeyIndex {
+export class KeyIndex implements IndexWriter {
   readonly #deps: KeyIndexDependencies;
   /** The `StoredPage.next` at which the build continues, or `undefined` if it hasn't begun. */
   #position: Uint8Array | undefined;
@@ -77,7 +77,6 @@ export class KeyIndex {
     return !this.#isComplete && this.#deps.isEnabled();
   }
 
-  /** Returns the operation that must share a batch with the write of a record. `before` is the record that it replaces, if known. */
   writing(
     partition: PartitionId,
     recordKey: Uint8Array,
@@ -90,7 +89,6 @@ export class KeyIndex {
     return this.#put(partition, recordKey, entry);
   }
 
-  /** Returns the operation that must share a batch with the removal of a record. */
   removing(recordKey: Uint8Array): EngineOperation | undefined {
     if (!this.#noteChange(recordKey)) return undefined;
     const name = uncachedNameOf(recordKey);

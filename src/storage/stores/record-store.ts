@@ -14,12 +14,11 @@ import { yieldToEventLoop } from '../../env/async.ts';
 import { diskReadCount } from '../../env/disk-reads.ts';
 import type { Env } from '../../env/env.ts';
 import { SlowReads } from '../core/slow-reads.ts';
-import type { EngineError, KeyRange, StorageEngine, WriteOptions } from '../engine.ts';
+import type { EngineError, EngineOperation, KeyRange, StorageEngine, WriteOptions } from '../engine.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
 import { removeRange } from '../remove-range.ts';
 import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
 import { entryBlocks } from './entry-blocks.ts';
-import type { KeyIndex } from './key-index.ts';
 import { ReadFailures } from './read-failures.ts';
 import type { StoreDependencies } from './store-dependencies.ts';
 
@@ -48,7 +47,16 @@ export interface StoredPage {
   readonly next: Uint8Array | undefined;
 }
 
-type IndexWriter = Pick<KeyIndex, 'writing' | 'removing'>;
+/** Supplies the operation that must share a batch with a change of a record. `before` is the replaced record, if it is known. */
+export interface IndexWriter {
+  writing(
+    partition: PartitionId,
+    recordKey: Uint8Array,
+    record: Uint8Array,
+    before: Uint8Array | undefined,
+  ): EngineOperation | undefined;
+  removing(recordKey: Uint8Array): EngineOperation | undefined;
+}
 
 const absent: StoredRead = { kind: 'absent' };
 const corrupt: StoredRead = { kind: 'corrupt' };

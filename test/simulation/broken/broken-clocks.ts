@@ -73,7 +73,11 @@ export const brokenClocks: readonly BrokenVersion[] = [
     bug: 'Scans and backups omit a linearizable value that a get still returns.',
     repeats: 'Release 0.8.0',
     caughtBy: linearizableExpiry,
-    patches: [{ file: 'src/scan/partition-pages.ts', was: 'mayBeYounger(read.record)', becomes: 'false' }],
+    patches: [
+      { file: 'src/scan/partition-pages.ts', was: 'mayBeYounger(read.record)', becomes: 'false' },
+      { file: 'src/scan/key-pages.ts', was: 'mayBeYounger(record)', becomes: 'false' },
+      { file: 'src/scan/key-pages.ts', was: "stamp === 0 ? 'dead' : 'unknown'", becomes: "'dead'" },
+    ],
   },
   {
     name: 'new-disk-acknowledges-writes',
