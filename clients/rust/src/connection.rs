@@ -2,9 +2,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -40,9 +39,6 @@ const RECONNECT_MAX: Duration = Duration::from_secs(5);
 /// A connection that stays up this long is considered healthy. When a healthy connection closes, the client reconnects
 /// without backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
-
-const PROBE_WITHIN: Duration = Duration::from_secs(1);
-const HTTP_PORT: &str = "the port serves HTTP/1 instead of gRPC, so it may be the node's HTTP port: use its client port (7400 by default)";
 
 /// Supplies the client's token for each call.
 pub(crate) type TokenSource = Arc<dyn Fn() -> String + Send + Sync>;
@@ -217,15 +213,8 @@ impl Endpoint {
         on_connected: impl Fn(),
     ) {
         let mut backoff = Backoff::new(RECONNECT_MIN, RECONNECT_MAX);
-        let mut has_broken = false;
         loop {
-            // tonic connects without waiting for the server's handshake, and its errors don't reveal a wrong protocol.
-            let connected = if has_broken && serves_http1(&self.target).await {
-                Err(HTTP_PORT.to_owned())
-            } else {
-                self.connect(&self.target).await
-            };
-            match connected {
+            match self.connect(&self.target).await {
                 Ok((channel, socket)) => {
                     let connected_at = Instant::now();
                     on_connected();
@@ -237,7 +226,6 @@ impl Endpoint {
                         state.last_failure = None;
                     });
                     self.broken.notified().await;
-                    has_broken = true;
                     if connected_at.elapsed() >= STABLE_AFTER {
                         backoff.reset();
                         continue;
@@ -365,24 +353,6 @@ impl Endpoint {
         }
         state
     }
-}
-
-/// Returns true if a plaintext endpoint responds to the HTTP/2 preface in HTTP/1.
-async fn serves_http1(target: &tonic::transport::Endpoint) -> bool {
-    let uri = target.uri();
-    if uri.scheme_str() != Some("http") {
-        return false;
-    }
-    let mut response = [0; 6];
-    let probe = async {
-        let opened = socket::open(uri.clone()).await;
-        let mut socket = opened.map_err(std::io::Error::other)?.into_inner();
-        socket
-            .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
-            .await?;
-        socket.read_exact(&mut response).await
-    };
-    matches!(timeout(PROBE_WITHIN, probe).await, Ok(Ok(_))) && response == *b"HTTP/1"
 }
 
 pub(crate) fn innermost(error: &tonic::transport::Error) -> String {

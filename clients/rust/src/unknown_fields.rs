@@ -377,7 +377,7 @@ mod tests {
         let stored: serde_json::Value =
             (0..20).map(|id| json!({ "id": id, "extra": id })).collect();
         let kept = updated(&stored.to_string(), |set: &mut HashSet<Item>| {
-            set.retain(|item| item.id >= 10)
+            set.retain(|item| item.id >= 10);
         });
         let mut kept: Vec<serde_json::Value> = serde_json::from_str(&kept.unwrap()).unwrap();
         kept.sort_by_key(|item| item["id"].as_u64());

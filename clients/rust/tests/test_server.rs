@@ -406,11 +406,7 @@ async fn an_http_port_gets_a_hint() {
             let _ = socket.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
         }
     });
-    let client = Client::builder([address])
-        .timeout(HANG)
-        .connect()
-        .await
-        .unwrap();
-    let error = client.get("default", "key").await.unwrap_err();
+    let builder = Client::builder([address]).timeout(HANG);
+    let error = builder.connect().await.unwrap_err();
     assert!(error.message().contains("HTTP port"), "{error}");
 }

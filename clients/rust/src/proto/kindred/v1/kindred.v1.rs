@@ -2776,7 +2776,8 @@ pub struct TransactResponse {
     #[prost(bool, tag="4")]
     pub replayed: bool,
     /// The new counts of the `count` counters that the mutations changed, in the order of the mutations. The list is empty
-    /// if the transaction was not applied. It leaves out the keys that the caller may not read.
+    /// if the transaction was not applied. It leaves out the keys that the caller may not read. If `replayed` is true, it
+    /// may be empty after a change of the leader, or if the counts have more than 500 digits in total.
     #[prost(message, repeated, tag="5")]
     pub counts: ::prost::alloc::vec::Vec<NewCount>,
 }
@@ -2994,8 +2995,8 @@ pub struct ScanRequest {
     #[prost(message, optional, tag="3")]
     pub options: ::core::option::Option<ReadOptions>,
     /// The `ScanResponse.resume_token` to resume from, at most 2 KiB. The token must come from a scan with the same range,
-    /// content and direction. Otherwise, the call fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty, which
-    /// starts the scan from the beginning.
+    /// content, delimiter and direction. Otherwise, the call fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default:
+    /// empty, which starts the scan from the beginning.
     #[prost(bytes="bytes", tag="4")]
     pub resume_token: ::prost::bytes::Bytes,
     /// The maximum number of rows to return, which are the first ones in the scan's order. Default: 0, which means no limit.
@@ -3034,8 +3035,8 @@ pub mod scan_request {
         /// Returns no rows, only the totals in `ScanResponse.progress`.
         Count = 3,
         /// Returns one row for each key group that contains a value. `Key.group_key` is empty in these rows, and the groups
-        /// are returned in no particular order. The scan skips from one group to the next instead of reading every key.
-        /// `range` must specify only the bucket.
+        /// are sorted by their length and then by their bytes. The scan skips from one group to the next instead of reading
+        /// every key. `range` must specify only the bucket.
         Groups = 4,
     }
     impl Content {
@@ -3105,7 +3106,8 @@ pub struct ScanRow {
 /// The progress of a scan.
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]
 pub struct ScanProgress {
-    /// The fraction of the bucket that has been scanned, from 0 to 1.
+    /// An estimate of the fraction of the range that has been scanned, from 0 to 1. It assumes that the keys are spread
+    /// evenly between the first and the last one. It stays 0 until the end if the node has no estimate.
     #[prost(double, tag="1")]
     pub fraction: f64,
     /// The number of keys found so far. This field is set even if the scan uses `CONTENT_COUNT`.
