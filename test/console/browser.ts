@@ -40,6 +40,12 @@ async function launchFirefox(): Promise<Browser> {
   return await firefox.launch({ executablePath, channel: 'moz-firefox', firefoxUserPrefs });
 }
 
+/** Over BiDi, Playwright's `fill` assigns the value of a field, which React doesn't take for input. This makes it type instead. */
+const realInput = `Object.defineProperty(window, '__pw_bidiInsertText', {
+  get: () => (text) => void document.execCommand('insertText', false, text),
+  set() {},
+})`;
+
 export interface Tab extends AsyncDisposable {
   readonly page: Page;
   /** The errors in the browser's console, including uncaught exceptions and violations of the content security policy. */
@@ -60,6 +66,7 @@ export async function openTab(
   });
   // This timeout only catches hangs. A busy machine can be ten times slower than an idle one.
   context.setDefaultTimeout(90_000);
+  if (isFirefox) await context.addInitScript(realInput);
   const page = await context.newPage();
   const errors: string[] = [];
   page.on('console', (message) => {

@@ -75,7 +75,7 @@ test('uploads and downloads a value, and shows live changes in the tree', async 
   const [download] = await Promise.all([page.waitForEvent('download'), press(page, 'Download')]);
   expect((await readFile(await download.path())).equals(buffer)).toBe(true);
   await addSibling('files/another', 'text');
-  await page.getByRole('button', { name: 'files/ 2 keys' }).waitFor();
+  await page.getByRole('link', { name: 'files/another' }).waitFor();
   await press(page, 'Copy as');
   await page.getByText(`${root}/v1/buckets/default/keys/files`).waitFor();
   expect(tab.errors).toEqual([]);

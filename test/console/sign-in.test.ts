@@ -150,29 +150,34 @@ test('a revoked token leads back to the form', async () => {
 });
 
 // Only Chromium's own protocol can follow a page that the cache restores.
-test.skipIf(isFirefox)('the Back button shows nothing after a sign-out, even while the node is unreachable', async () => {
-  await using caching = await launchBrowser({ hasPageCache: true });
-  await using tab = await openTab(caching, `${base}/data?bucket=store&key=carts/ann`);
-  const { page } = tab;
-  await signIn(page, shop.text);
-  await page.getByRole('link', { name: 'carts/ann' }).waitFor();
-  await page.evaluate(`addEventListener('pageshow', ({ persisted }) => { window.isRestored = persisted; })`);
-  await page.goto(`${base}/conflicts`);
-  const tools = await page.context().newCDPSession(page);
-  const evaluate = async (expression: string): Promise<unknown> =>
-    (await tools.send('Runtime.evaluate', { expression })).result.value;
-  await page.getByRole('button', { name: 'Sign out' }).click();
-  await page.getByLabel('Access token').waitFor();
-  // A frozen node accepts requests and never responds.
-  node.signal('SIGSTOP');
-  try {
-    const { currentIndex, entries } = await tools.send('Page.getNavigationHistory');
-    await evaluate(`history.go(${entries.findIndex(({ url }) => url.includes('/data?')) - currentIndex})`);
-    await expect.poll(() => evaluate('window.isRestored')).toBe(true);
-    const text = await evaluate('document.body.innerText');
-    expect(text).not.toContain('carts/ann');
-    expect(text).toContain('Access token');
-  } finally {
-    node.signal('SIGCONT');
-  }
-});
+test.skipIf(isFirefox)(
+  'the Back button shows nothing after a sign-out, even while the node is unreachable',
+  async () => {
+    await using caching = await launchBrowser({ hasPageCache: true });
+    await using tab = await openTab(caching, `${base}/data?bucket=store&key=carts/ann`);
+    const { page } = tab;
+    await signIn(page, shop.text);
+    await page.getByRole('link', { name: 'carts/ann' }).waitFor();
+    await page.evaluate(
+      `addEventListener('pageshow', ({ persisted }) => { window.isRestored = persisted; })`,
+    );
+    await page.goto(`${base}/conflicts`);
+    const tools = await page.context().newCDPSession(page);
+    const evaluate = async (expression: string): Promise<unknown> =>
+      (await tools.send('Runtime.evaluate', { expression })).result.value;
+    await page.getByRole('button', { name: 'Sign out' }).click();
+    await page.getByLabel('Access token').waitFor();
+    // A frozen node accepts requests and never responds.
+    node.signal('SIGSTOP');
+    try {
+      const { currentIndex, entries } = await tools.send('Page.getNavigationHistory');
+      await evaluate(`history.go(${entries.findIndex(({ url }) => url.includes('/data?')) - currentIndex})`);
+      await expect.poll(() => evaluate('window.isRestored')).toBe(true);
+      const text = await evaluate('document.body.innerText');
+      expect(text).not.toContain('carts/ann');
+      expect(text).toContain('Access token');
+    } finally {
+      node.signal('SIGCONT');
+    }
+  },
+);

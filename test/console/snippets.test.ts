@@ -109,7 +109,8 @@ const runners: Readonly<Record<string, (texts: readonly string[]) => Promise<str
   grpcurl: shell,
   CLI(texts) {
     save('bin/kindred', `#!/bin/sh\nexec "${process.execPath}" "${program}" "$@"\n`);
-    return shell(texts);
+    // The CLI prints siblings, and then exits with the code for a conflict.
+    return shell(texts.map((text) => (text.endsWith(' siblings') ? `${text} || [ $? = 5 ]` : text)));
   },
   TypeScript(texts) {
     save('node_modules/kindred-db-client/package.json', '{"type":"module","main":"index.js"}');
@@ -152,19 +153,29 @@ const runners: Readonly<Record<string, (texts: readonly string[]) => Promise<str
     );
     return await run('java', '-XX:TieredStopAtLevel=1', '-cp', `.:${libraries}`, 'All');
   },
-  Rust(texts) {
-    save(
-      'rust/Cargo.toml',
-      `[package]\nname = "kindred-snippets"\nedition = "2024"\n[workspace]\n[dependencies]
-kindred-db-client = { path = "${clients}/rust" }\ntokio = { version = "1", features = ["macros", "rt-multi-thread"] }`,
-    );
-    copyFileSync(`${clients}/rust/Cargo.lock`, join(folder, 'rust/Cargo.lock'));
+  async Rust(texts) {
+    // An example has the same features as the client's tests, so the two share every compiled crate.
+    const manifest = `--manifest-path=${clients}/rust/Cargo.toml`;
+    const build = [
+      'build',
+      '--locked',
+      '--workspace',
+      '--example=quickstart',
+      '--message-format=json',
+      manifest,
+    ];
+    const built = await run('cargo', ...build);
+    const libraries = ['kindred_client', 'tokio'].flatMap((name) => {
+      const [, path = ''] = new RegExp(`"([^"]*/deps/lib${name}-\\w+\\.rlib)"`).exec(built) ?? [];
+      return ['--extern', `${name}=${path}`, '-L', dirname(path)];
+    });
     const modules = texts.map(
       (text, index) => `mod s${index} {\n${text.replace('async fn', 'pub async fn')}\n}`,
     );
     const calls = texts.map((_, index) => `s${index}::main().unwrap(); println!("${end}");`);
-    save('rust/src/main.rs', `${modules.join('\n')}\nfn main() {\n${calls.join('\n')}\n}`);
-    return run('cargo', 'run', '--quiet', '--offline', '--manifest-path', 'rust/Cargo.toml');
+    save('all.rs', `${modules.join('\n')}\nfn main() {\n${calls.join('\n')}\n}`);
+    await run('rustc', '--edition=2024', ...libraries, 'all.rs');
+    return await run('./all');
   },
 };
 
@@ -176,9 +187,9 @@ test.for(Object.entries(runners))('the %s snippets print every type of value', a
   const outputs = (await runAll(snippets.get(tool) ?? [])).split(end);
   const silent = samples.flatMap(({ key, shows }, index) => {
     const output = outputs[index] ?? '';
-    // Protobuf's JSON has bytes in base64.
-    const isShown =
-      output.toLowerCase().includes(shows) || (tool === 'grpcurl' && output.includes(btoa(shows)));
+    // Protobuf's JSON has bytes in base64, and the CLI prints the value of a binary key in hex.
+    const encoded = { grpcurl: btoa(shows), CLI: Buffer.from(shows).toString('hex') }[tool] ?? shows;
+    const isShown = output.toLowerCase().includes(shows) || output.includes(encoded);
     return isShown ? [] : `${key}: ${output}`;
   });
   expect(silent).toEqual([]);

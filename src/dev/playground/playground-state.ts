@@ -71,7 +71,7 @@ export interface TimelineEvent {
 export interface PlaygroundNode {
   readonly id: string;
   readonly process: 'starting' | 'ready' | 'paused' | 'stopping' | 'stopped';
-  /** Whether the member was started by hand. The Playground can't control it, and its peers' view stands in for `process`. */
+  /** Whether the member was started by hand. The Playground can't control it, and `process` reflects its peers' view. */
   readonly isExternal: boolean;
   readonly hasSlowDisk: boolean;
   readonly region?: string | undefined;

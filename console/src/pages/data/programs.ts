@@ -25,11 +25,23 @@ function capitalized(name: string): string {
 }
 
 function typeScript(reading: Reading, bucket: string, key: string): string {
-  if (reading === 'get') return `console.log(await client.get(${bucket}, ${key}));`;
+  if (reading === 'get') {
+    return `const result = await client.get(${bucket}, ${key});
+if (result.state === "conflict") {
+  for (const sibling of result.versions) console.log(sibling.kind === "value" ? sibling.value.text() : "deleted");
+} else console.log(result.state === "found" ? result.value.text() : "absent");`;
+  }
+  if (reading === 'register')
+    return `console.log((await client.register(${bucket}, ${key}).value())?.text());`;
   if (reading !== 'scan')
     return `console.log(await client.${reading}(${bucket}, ${key}).${reader(reading, 'values', 'isEnabled')}());`;
-  return `for await (const entry of client.scanValues(${bucket}, { prefix: ${key}, limit: 1 }))
-  console.dir(entry, { depth: null });`;
+  return `function withText(this: Record<string, unknown>, name: string, json: unknown): unknown {
+  const field = this[name];
+  return field instanceof Uint8Array ? new TextDecoder().decode(field) : json;
+}
+for await (const { state } of client.scanValues(${bucket}, { prefix: ${key}, limit: 1 })) {
+  if (state.state === "merged") console.log(JSON.stringify(state.merged, withText, 2));
+}`;
 }
 
 function python(reading: Reading, bucket: string, key: string): string {
