@@ -336,13 +336,13 @@ function alreadyRunning(describe: Describe, running: LongRunning): OperationErro
 
 /** Sends the operation's state immediately, whenever it makes progress, and when it ends. */
 async function watch(
-  { env, operations }: OperationServiceDependencies,
+  { self, env, operations }: OperationServiceDependencies,
   directory: OperationDirectory,
   id: string,
   call: StreamingCall<{ operation: LongRunning }>,
 ): Promise<void> {
   const reported = new Set<string>();
-  for (let sent: LongRunning | undefined; !call.cancelled; await sleep(env.timers, watchMs)) {
+  for (let sent: LongRunning | undefined; !call.cancelled; ) {
     const found = await directory.find(id, 'get', env.clock.monotonicMs() + watchCallMs);
     const operation = followed(directory, id, found, call, reported);
     if (!isDeepStrictEqual(operation, sent)) await call.send({ operation });
@@ -350,5 +350,7 @@ async function watch(
     if (!isRunning(operation)) return;
     // Shutdown ends watches instead of waiting for them. Clients can watch again later.
     if (operations.isStopped) throw new OperationError({ kind: 'draining' });
+    const endsHere = operation.kind === 'delete' && directory.keeperOf(id) === self;
+    await (endsHere ? directory.waitForEnd(id, watchMs) : sleep(env.timers, watchMs));
   }
 }
