@@ -212,7 +212,11 @@ export class KindredStore extends Store {
   override all(callback: Callback<Record<string, SessionData>>): void {
     finish(callback, async () => {
       const sessions = new Map<string, SessionData>();
-      const rows = this.#client.scanValues(this.#bucket, { ...everyVersion, prefix: this.#prefix, ungrouped: true });
+      const rows = this.#client.scanValues(this.#bucket, {
+        ...everyVersion,
+        prefix: this.#prefix,
+        ungrouped: true,
+      });
       for await (const { text, state } of rows) {
         const session = text.endsWith(successorsSuffix) ? undefined : sessionOf(state);
         if (session !== undefined) sessions.set(text.slice(this.#prefix.length), session);
@@ -240,7 +244,10 @@ export class KindredStore extends Store {
       // A range deletion would skip the sessions that requests touch while it runs.
       let names: string[] = [];
       const destroyAll = (): Promise<unknown> => Promise.all(names.map((name) => this.#delete(name)));
-      for await (const { text } of this.#client.scan(this.#bucket, { prefix: this.#prefix, ungrouped: true })) {
+      for await (const { text } of this.#client.scan(this.#bucket, {
+        prefix: this.#prefix,
+        ungrouped: true,
+      })) {
         if (names.push(text.slice(this.#prefix.length)) < concurrencyMax) continue;
         await destroyAll();
         names = [];

@@ -169,7 +169,12 @@ describe('a typed bucket', () => {
     await bucket.put('watched/2', 8);
     const current = bucket.watchKey('watched/2', { includeCurrent: true })[Symbol.asyncIterator]();
     onTestFinished(async () => void (await current.return?.()));
-    expect((await current.next()).value).toEqual({ kind: 'change', key: 'watched/2', value: 8 });
+    expect((await current.next()).value).toEqual({
+      kind: 'change',
+      key: 'watched/2',
+      value: 8,
+      replayed: false,
+    });
   });
 
   test('reports an unreadable key to a watch, and continues', async () => {

@@ -116,7 +116,7 @@ test('deletePrefix fails if keys remain, but clear tries again', async () => {
   await expect(client.bucket('default').deletePrefix('a')).rejects.toMatchObject({
     code: 'ABORTED',
     outcome: 'UNKNOWN',
-    message: expect.stringContaining('call deletePrefix again'),
+    message: expect.stringContaining('repeat the call'),
   });
   await new KeyvKindred({ client }).clear();
   expect(keysLeft).toEqual([]);
