@@ -6,7 +6,7 @@ import { median } from '../report/median.ts';
 import { columnTable } from '../report/table.ts';
 import { notify, type Session, say } from '../session.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
-import { fill, type LoadFigures, type LoadTimes, load, plainLoad } from './load.ts';
+import { fill, type LoadFigures, type LoadSpec, type LoadTimes, load, plainLoad } from './load.ts';
 
 export interface HistoryOptions extends LoadTimes {
   readonly rounds: number;
@@ -17,6 +17,7 @@ export interface HistoryOptions extends LoadTimes {
 export const historyPolicies = ['siblings', 'last-write-wins', 'linearizable'] as const;
 const entries = 20;
 const sizes = [100, 10_000];
+const fillTimes = { warmUpMs: 0, windowMs: 5_000 };
 const mixes = { get: { read: 1 }, put: { update: 1 } };
 
 /** Returns exit code 1 if a call failed. */
@@ -40,22 +41,27 @@ export async function runHistory(session: Session, options: HistoryOptions): Pro
         valueBytes,
         acceptsAnyLevel: policy !== 'linearizable',
       } as const;
-      await fill(cluster, { ...filled, bucket: plain });
-      // Only a full history costs what it will cost later.
-      for (let entry = 0; entry < entries; entry++) await fill(cluster, { ...filled, bucket: kept });
-      for (const [operation, shares] of Object.entries(mixes)) {
-        const spec = {
-          ...plainLoad,
-          ...filled,
-          mix: { shares, distribution: 'uniform' },
-          connections: cluster.endpoints.length,
-          arrivals: { kind: 'closed', inFlight: 64 },
-        } as const;
+      const specOf = (operation: keyof typeof mixes, bucket: string): LoadSpec => ({
+        ...plainLoad,
+        ...filled,
+        bucket,
+        mix: { shares: mixes[operation], distribution: 'uniform' },
+        connections: cluster.endpoints.length,
+        arrivals: { kind: 'closed', inFlight: 64 },
+      });
+      for (const bucket of [plain, kept]) await fill(cluster, { ...filled, bucket });
+      // Only a full history costs what it will cost later. The keys are random, so each gets twice as many puts on average.
+      for (let puts = 0, seed = 1; puts < 2 * entries * keys; seed++) {
+        const { operations, firstFailure } = await load(cluster, { ...specOf('put', kept), seed }, fillTimes);
+        if (operations === 0) throw new Error(`no put to ${kept} succeeded: ${firstFailure}`);
+        puts += operations;
+      }
+      for (const operation of ['get', 'put'] as const) {
         const rounds: Record<string, LoadFigures>[] = [];
         for (let round = 1; round <= options.rounds; round++) {
           const figures: Record<string, LoadFigures> = {};
           for (const bucket of round % 2 === 0 ? [kept, plain] : [plain, kept])
-            figures[bucket] = await load(cluster, { ...spec, bucket }, options);
+            figures[bucket] = await load(cluster, specOf(operation, bucket), options);
           rounds.push(figures);
           notify(`${policy}, ${operation} of ${valueBytes} bytes: round ${round} of ${options.rounds}`);
         }
