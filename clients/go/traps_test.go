@@ -136,7 +136,8 @@ func TestUpdateWritesTheExpiryThatItRead(t *testing.T) {
 		"linearizable":      {linearizable, 0},
 		"absent":            {absent("c"), 0},
 	} {
-		n := startNode(t, func(n *fakeNode) { n.onGet = script[*kindredv1.GetRequest](t, returns(test.read)) })
+		// These times have passed by the client's clock, so the update checks afterward that the key still exists.
+		n := startNode(t, func(n *fakeNode) { n.onGet = script[*kindredv1.GetRequest](t, returns(test.read), returns(test.read)) })
 		c := dialNodes(t, []*fakeNode{n})
 		if _, err := c.Update(t.Context(), "", "k", appending("x", new(int)), ResolvedBy(joining), Expiring(WithKeptExpiry())); err != nil {
 			t.Fatal(err)
