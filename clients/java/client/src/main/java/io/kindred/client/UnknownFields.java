@@ -111,9 +111,11 @@ final class UnknownFields {
                   JsonParser.parseString(base),
                   JsonParser.parseString(result));
       return Optional.of(merged.toString())
-          .filter(
-              json ->
-                  json.equals(result) || roundTrip(codec, json).equals(roundTrip(codec, result)));
+          .filter(json -> json.equals(result) || read(json).equals(read(result)));
+    }
+
+    private Object read(String json) {
+      return unordered(JsonParser.parseString(roundTrip(codec, json)));
     }
   }
 
@@ -224,6 +226,17 @@ final class UnknownFields {
           "an array item has content that the type doesn't know, and the client can't tell whether"
               + " it was edited or removed: edit items in place, and add or remove items in a separate update");
     }
+  }
+
+  /** Returns a form that is equal for values that differ only in the order of their fields. */
+  private static Object unordered(JsonElement value) {
+    if (value instanceof JsonObject fields) {
+      return fields.keySet().stream()
+          .collect(Collectors.toMap(name -> name, name -> unordered(fields.get(name))));
+    }
+    return value instanceof JsonArray items
+        ? items.asList().stream().map(UnknownFields::unordered).toList()
+        : value.toString();
   }
 
   private static boolean isSame(JsonElement one, JsonElement other) {
