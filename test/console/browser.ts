@@ -46,6 +46,11 @@ const realInput = `Object.defineProperty(window, '__pw_bidiInsertText', {
   set() {},
 })`;
 
+/** Firefox counts two quick clicks of a test on one spot as a double click, whose second click the console ignores. */
+const singleClicks = `addEventListener('click', (event) => {
+  if (event.isTrusted && event.detail > 1) Object.defineProperty(event, 'detail', { value: 1 });
+}, true)`;
+
 export interface Tab extends AsyncDisposable {
   readonly page: Page;
   /** The errors in the browser's console, including uncaught exceptions and violations of the content security policy. */
@@ -66,7 +71,7 @@ export async function openTab(
   });
   // This timeout only catches hangs. A busy machine can be ten times slower than an idle one.
   context.setDefaultTimeout(90_000);
-  if (isFirefox) await context.addInitScript(realInput);
+  if (isFirefox) await context.addInitScript(`${realInput};${singleClicks}`);
   const page = await context.newPage();
   const errors: string[] = [];
   page.on('console', (message) => {

@@ -25,19 +25,21 @@ interface Sample {
   readonly changes?: readonly Partial<Change>[];
   /** What the output must contain. */
   readonly shows: string;
+  /** What the CLI prints instead. */
+  readonly inCli?: string;
 }
 
 const members = { add: [Buffer.from('crimson')], remove: [] };
 const register = { data: Buffer.from('violet'), contentType: '', metadata: {} };
 const samples: readonly Sample[] = [
   { key: `it's "$odd" é`, values: ['apples'], shows: 'apples' },
-  { key: '\\x00\\xff', group: 'copied/1', values: ['pears'], shows: 'pears' },
+  { key: '\\x00\\xff', group: 'copied/1', values: ['pears'], shows: 'pears', inCli: '7065617273' },
   { key: 'siblings', values: ['plums', 'figs'], shows: 'plums' },
   { key: 'counter', changes: [{ change: { $case: 'count', value: '7301' } }], shows: '7301' },
   { key: 'grow-only', changes: [{ change: { $case: 'countUp', value: '7302' } }], shows: '7302' },
   { key: 'maximum', changes: [{ change: { $case: 'atLeast', value: '7303' } }], shows: '7303' },
   { key: 'minimum', changes: [{ change: { $case: 'atMost', value: '7304' } }], shows: '7304' },
-  { key: 'flag', changes: [{ change: { $case: 'flag', value: true } }], shows: 'true' },
+  { key: 'flag', changes: [{ change: { $case: 'flag', value: true } }], shows: 'true', inCli: 'flag on' },
   { key: 'register', changes: [{ change: { $case: 'assign', value: register } }], shows: 'violet' },
   { key: 'set', changes: [{ change: { $case: 'set', value: members } }], shows: 'crimson' },
   { key: 'two-phase', changes: [{ change: { $case: 'onceSet', value: members } }], shows: 'crimson' },
@@ -185,10 +187,10 @@ function shell(texts: readonly string[]): Promise<string> {
 
 test.for(Object.entries(runners))('the %s snippets print every type of value', async ([tool, runAll]) => {
   const outputs = (await runAll(snippets.get(tool) ?? [])).split(end);
-  const silent = samples.flatMap(({ key, shows }, index) => {
+  const silent = samples.flatMap(({ key, shows, inCli }, index) => {
     const output = outputs[index] ?? '';
-    // Protobuf's JSON has bytes in base64, and the CLI prints the value of a binary key in hex.
-    const encoded = { grpcurl: btoa(shows), CLI: Buffer.from(shows).toString('hex') }[tool] ?? shows;
+    // Protobuf's JSON has bytes in base64.
+    const encoded = { grpcurl: btoa(shows), CLI: inCli }[tool] ?? shows;
     const isShown = output.toLowerCase().includes(shows) || output.includes(encoded);
     return isShown ? [] : `${key}: ${output}`;
   });
