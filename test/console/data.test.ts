@@ -14,7 +14,7 @@ import { ClusterServiceDefinition } from '../../src/gen/kindred/v1/cluster.ts';
 import { OperationServiceDefinition, StartDeleteRequest } from '../../src/gen/kindred/v1/operation.ts';
 import type { Key } from '../../src/gen/kindred/v1/types.ts';
 import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
-import { consoleFlags, launchBrowser, openTab, respondToPrompt, type Tab } from './browser.ts';
+import { consoleFlags, isFirefox, launchBrowser, openTab, respondToPrompt, type Tab } from './browser.ts';
 
 let cluster: RealCluster;
 let node: RealNode;
@@ -527,14 +527,17 @@ test.for([
 test('the copied curl command reads a key with quotes, dots and percent signs', async () => {
   const key = `odd/../it's "$PATH" %41?#é`;
   await write(url(key), 'found it');
-  await page.context().grantPermissions(['clipboard-read', 'clipboard-write']);
+  // Firefox has no such permissions, and a script can't read its clipboard.
+  if (!isFirefox) await page.context().grantPermissions(['clipboard-read', 'clipboard-write']);
   await open({ key });
   await detail().getByText('found it').waitFor();
   await button('Copy as').click();
   await button('Copy').click();
   await button('Copied').waitFor();
   expect(await tab.violations()).toEqual([]);
-  const command = await page.evaluate<string>('navigator.clipboard.readText()');
+  const command = await page.evaluate<string>(
+    isFirefox ? `document.querySelector('dialog pre').textContent` : 'navigator.clipboard.readText()',
+  );
   const { stdout } = await promisify(execFile)('sh', ['-c', command], { env: { PATH: process.env['PATH'] } });
   expect(stdout).toBe('found it');
 });
