@@ -158,7 +158,7 @@ export class ReplicatedWrite {
       const { dot, context, bytes, replayed, record, before } = outcome;
       const versionsHeld = siblingsIncluding(record, dot, this.#deps.clusterTime.nowMicros());
       const followsQuorum = read && versionsHeld > 0 ? hasRanked(this.#operation, read, replayed) : undefined;
-      const hasRead = read?.peers === 'quorum';
+      const hasRead = read?.peers === 'quorum' || this.#plan.groups.every(({ nodes }) => nodes.length === 1);
       this.#made = { dot, context, bytes, replayed, versionsHeld, followsQuorum, record, before, hasRead };
       this.#mayBeOutranked = !read && !replayed && options.needsMajority && winsByTimestamp(intent, bucket);
       checkSiblings(this.#deps, bucket, recordKey, record);

@@ -104,6 +104,7 @@ export function decideRewind(
   );
 
   const writes = intent.versions.length > 0 ? intent.versions : [deletion];
+  let first: Dot | undefined;
   for (const [index, { value, expiresAt }] of writes.entries()) {
     if (isCrdt && record.versions.length === 0) break;
     const isLast = !isCrdt && index === writes.length - 1;
@@ -116,8 +117,9 @@ export function decideRewind(
       keepsLater: true,
       author: intent.author,
     };
-    const decision = decideWrite(record, write, rules);
+    const decision = decideWrite(record, write, { ...rules, ...(first && { first }), callId: requestId });
     if (decision.kind !== 'write') return decision;
+    first ??= decision.dot;
     // The saved counters add data, so such a deletion isn't exempt from the size limit.
     if (isLast) return history.counters.length > 0 ? { ...decision, isRemoval: false } : decision;
     record = decision.record;

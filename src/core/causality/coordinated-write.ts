@@ -126,10 +126,11 @@ function withWrite(
   written: VersionedRecord,
   { version, isDatedBack }: { readonly version: Version; readonly isDatedBack: boolean },
   { author, purges }: WriteIntent,
-  { bucket, nowMicros, first, tick, recordBytesMax = Number.POSITIVE_INFINITY }: WriteRules,
+  { bucket, nowMicros, first, callId, tick, recordBytesMax = Number.POSITIVE_INFINITY }: WriteRules,
 ): VersionedRecord {
   const madeAt = isDatedBack ? tick(latestWrittenAt(emptyContext, local)) : version.writtenAt;
-  const write = { version, madeAt, author, purges, first, followsGap: hasLiveState(local, nowMicros) };
+  const followsGap = hasLiveState(local, nowMicros);
+  const write = { version, madeAt, author, purges, first, callId, followsGap };
   const limits = { bucket, nowMicros, roomBytes: recordBytesMax - encodedLength(written) };
   return { ...written, history: withEntry(local ?? { versions: [] }, written.versions, write, limits) };
 }

@@ -100,6 +100,8 @@ export interface WriteRules {
   readonly recordBytesMax?: number;
   /** The dot of the write's first version, if this is its second. See restamped-write.ts. */
   readonly first?: Dot;
+  /** The request ID of a rewind. Only its last version has the ID, but the history must treat all of them as one write. */
+  readonly callId?: Uint8Array | undefined;
   readonly own: OwnReplica;
   readonly nowMicros: number;
   /** True if no majority backs `nowMicros`. See `ClusterTime`. */

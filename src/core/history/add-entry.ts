@@ -28,6 +28,8 @@ export interface RecordedWrite extends Authorship {
   readonly madeAt: number;
   /** The dot of an earlier version that the same call has created. */
   readonly first?: Dot | undefined;
+  /** The call's request ID, if the version may lack it. */
+  readonly callId?: Uint8Array | undefined;
   /** True if the write replaces a CRDT, which has no entries. */
   readonly followsGap: boolean;
 }
@@ -75,7 +77,7 @@ export function withEntry(
 
 function entryOf(write: RecordedWrite, at: number, after: readonly Version[]): Entry {
   const { version, author = noAuthor, first = version.dot, followsGap } = write;
-  const request = requestHash(version.requestId, first);
+  const request = requestHash(write.callId ?? version.requestId, first);
   const entry = { ...unrecordedEntry(version), at, request, author, followsGap, isRecorded: true };
   // Under last-write-wins, a backdated write can lose at once.
   return holdsDot(after, version.dot) ? entry : withValueOf(entry, version, at);
