@@ -65,7 +65,7 @@ export interface NotAcquired<Failure> {
   readonly tries: number;
 }
 
-/** The fraction of the TTL after which a lease is renewed. This leaves enough time for two renewals to fail. */
+/** The fraction of the TTL after which a lease is renewed. A second renewal starts after twice as long. */
 const renewAfter = 0.3;
 const timerErrorMs = 5;
 /** How long a waiter tries to leave the queue. If that fails, its place times out. */
@@ -92,22 +92,32 @@ export class Lease {
   /** Keeps renewing the lease until `signal` is aborted, the lease is lost, or the lease is within `marginMs` of expiring. */
   async keep(signal: AbortSignal, marginMs = 0, onRenewed?: () => void): Promise<void> {
     const intervalMs = this.ttlMs * renewAfter;
-    let nextMs = this.#renewedMs + intervalMs;
-    for (;;) {
-      const giveUpMs = this.expiresAtMs - marginMs;
-      await pause(Math.min(nextMs, giveUpMs) - performance.now(), signal);
-      const sentMs = performance.now();
-      const leftMs = giveUpMs - sentMs;
-      if (signal.aborted || leftMs <= 0) return;
-      const touch = this.#key.touch({ timeoutMs: Math.min(intervalMs, leftMs), signal });
-      const outcome = await resolvedOrAborted(touch, signal, leftMs);
-      if (outcome === undefined || outcome === 'refused') return;
-      if (outcome === 'done') {
+    const ended = new AbortController();
+    const either = AbortSignal.any([signal, ended.signal]);
+    /** Renews the lease whenever its last renewal is `ageMs` old. */
+    const renewAt = async (ageMs: number): Promise<void> => {
+      for (let retryMs = 0; !either.aborted; ) {
+        const sentMs = performance.now();
+        const leftMs = this.expiresAtMs - marginMs - sentMs;
+        if (leftMs <= 0) return;
+        const waitMs = Math.max(this.#renewedMs + ageMs, retryMs) - sentMs;
+        if (waitMs > 0) {
+          await pause(Math.min(waitMs, leftMs), either);
+          continue;
+        }
+        const touch = this.#key.touch({ timeoutMs: leftMs, signal: either });
+        const outcome = await resolvedOrAborted(touch, either, leftMs);
+        if (outcome === 'refused') return;
+        retryMs = performance.now() + intervalMs / 10;
+        // Renewals can overlap, so an older one may end last.
+        if (outcome !== 'done' || sentMs < this.#renewedMs) continue;
         this.#renewedMs = sentMs;
         onRenewed?.();
       }
-      nextMs = outcome === 'done' ? sentMs + intervalMs : performance.now() + intervalMs / 10;
-    }
+    };
+    // A slow renewal may still succeed, so it isn't canceled. If it takes too long, a second one starts alongside it.
+    await Promise.race([renewAt(intervalMs), renewAt(2 * intervalMs)]);
+    ended.abort();
   }
 }
 
