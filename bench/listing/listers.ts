@@ -8,13 +8,13 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
 import { root } from '../../tools/command.ts';
-import { allLanguages, type CommandLine, installOrThrow } from '../real-clients/install.ts';
+import { type AnyLanguage, allLanguages, type CommandLine, installOrThrow } from '../real-clients/install.ts';
 import { buildSingleFile } from '../real-clients/single-file.ts';
 import { endWithThisProcess } from '../targets/child-processes.ts';
 import type { Cluster } from '../targets/cluster.ts';
 
-export const listerNames = [...allLanguages, 'http', 'cli'] as const;
-export type ListerName = (typeof listerNames)[number];
+export type ListerName = AnyLanguage | 'http' | 'cli';
+export const listerNames: readonly ListerName[] = [...allLanguages, 'http', 'cli'];
 
 export interface ListingCall {
   /** Only the Go program supports `fill`, which writes `limit` keys. */

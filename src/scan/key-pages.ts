@@ -88,7 +88,10 @@ export class KeyPages {
    * Returns `undefined` if a partition is in the state `empty`. Rejects with EngineError, or with PageExpiredError if the request is
    * still queued at `deadlineMs` (monotonic).
    */
-  async read(request: KeysRequest, deadlineMs = Number.POSITIVE_INFINITY): Promise<KeysPage | undefined> {
+  async read(
+    request: KeysRequest,
+    deadlineMs: number = Number.POSITIVE_INFINITY,
+  ): Promise<KeysPage | undefined> {
     const { env, unfinished, storeState } = this.#deps;
     const { ownerClass, range } = request;
     const partitions = partitionsIn(request.partitions, this.#deps.partitions);

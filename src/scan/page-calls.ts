@@ -34,11 +34,11 @@ import {
   pageReadMax,
 } from './partition-pages.ts';
 
-export const contents = {
+export const contents: Readonly<Record<'keys' | 'digests' | 'records', ScanPartition_Content>> = {
   keys: ScanPartition_Content.CONTENT_UNSPECIFIED,
   digests: ScanPartition_Content.CONTENT_DIGESTS,
   records: ScanPartition_Content.CONTENT_RECORDS,
-} as const;
+};
 
 const noBytes = new Uint8Array(0);
 /** The timeout for a page request, including the time that it spends queued and throttled. */

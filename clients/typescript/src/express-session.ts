@@ -7,11 +7,10 @@ import { checkAdapterOptions } from './adapter-options.ts';
 import type { Client } from './client.ts';
 import type { Context } from './context.ts';
 import { ConflictError, InvalidArgument, KindredError } from './error.ts';
-import type { KeyState } from './results.ts';
 import { bucketOf } from './group.ts';
 import type { GetOptions } from './options.ts';
 import type { Resolver } from './resolver.ts';
-import type { GetResult } from './results.ts';
+import type { GetResult, KeyState } from './results.ts';
 import {
   type Attributes,
   attributesOf,

@@ -89,6 +89,8 @@ async function printGet(
   const names = new ReplicaNames(dotsOf(response.versions));
   if (state !== 'unknown') await printVersions(terminal, flags, response);
   switch (state) {
+    case 'found':
+      break;
     case 'absent':
       terminal.err('absent: the key was never written, was deleted, or has expired\n');
       break;

@@ -103,6 +103,10 @@ export function unrecordedEntry({ dot, writtenAt, requestId, value, expiresAt }:
 }
 
 /** Copies the value of a version into its entry. */
-export function withValueOf(entry: Entry, { value, expiresAt, touch }: Version, until = entry.until): Entry {
+export function withValueOf(
+  entry: Entry,
+  { value, expiresAt, touch }: Version,
+  until: number = entry.until,
+): Entry {
   return { ...entry, until, value, expiresAt, touchedAt: touch?.writtenAt ?? 0 };
 }

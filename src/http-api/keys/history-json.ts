@@ -1,13 +1,14 @@
 /** The parameters and the JSON form of a key's history. */
 
 import { z } from '@hono/zod-openapi';
+import type { Timestamp } from '../../gen/google/protobuf/timestamp.ts';
 import type { HistoryEntry, HistoryPoint } from '../../gen/kindred/v1/history.ts';
 import { microsOfTimeText, timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { versionJson, versionSchema } from './key-json.ts';
 
 const timeProblem = 'must be a time with a time zone, such as 2027-03-02T09:00Z; write a + as %2B';
 
-export function time(description: string) {
+export function time(description: string): z.ZodType<Timestamp, string> {
   return z
     .string(timeProblem)
     .refine((text) => microsOfTimeText(text) !== undefined, timeProblem)
@@ -15,7 +16,7 @@ export function time(description: string) {
     .openapi({ description });
 }
 
-export function point(description: string) {
+export function point(description: string): z.ZodType<HistoryPoint | undefined, string | undefined> {
   return z
     .string()
     .refine(
@@ -31,7 +32,10 @@ export function point(description: string) {
     .openapi({ description: `${description} It is a time, such as \`2027-03-02T09:00Z\`, or a version.` });
 }
 
-export const entrySchema = z
+type EntryJson = Pick<HistoryEntry, 'version' | 'author' | 'current'> &
+  Omit<z.output<typeof versionSchema>, 'crdt'>;
+
+export const entrySchema: z.ZodType<EntryJson> = z
   .object({
     version: z.string().openapi({ description: 'The name of the write.' }),
     author: z.string().openapi({ description: "The writer's identity. It is empty if the writer had none." }),
@@ -40,7 +44,7 @@ export const entrySchema = z
   })
   .openapi('HistoryEntry', { description: 'One write of a key. It has either `value` or `deleted`.' });
 
-export function entryJson(entry: HistoryEntry): z.output<typeof entrySchema> {
+export function entryJson(entry: HistoryEntry): EntryJson {
   const { version, author, current } = entry;
   return { version, author, current, ...versionJson(entry) };
 }

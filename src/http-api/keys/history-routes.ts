@@ -106,11 +106,9 @@ const revertedSchema = z
   .object({
     outcome: outcomeSchema,
     restored: z.array(entrySchema).openapi({ description: 'The writes whose state the revert restored.' }),
-    replayed: z
-      .boolean()
-      .openapi({
-        description: 'Whether an earlier request with the same `Idempotency-Key` made the revert.',
-      }),
+    replayed: z.boolean().openapi({
+      description: 'Whether an earlier request with the same `Idempotency-Key` made the revert.',
+    }),
   })
   .openapi('RevertResult');
 
@@ -150,7 +148,7 @@ export const revertKey: Route = route(
   },
 );
 
-export const progressSchema = z
+const progressSchema = z
   .object({
     keys: z.array(keySchema.extend({ outcome: outcomeSchema, reason: z.string().optional() })),
     unchanged: z.int().openapi({ description: 'The number of keys that already had the earlier state.' }),
@@ -161,6 +159,9 @@ export const progressSchema = z
       .openapi({ description: 'Resumes after this event. The last event has none.' }),
   })
   .openapi('RevertProgress', { description: 'The data of a `progress` or `done` event.' });
+
+/** No response refers to this schema, because events are text. */
+export const revertEventSchema: z.ZodType = progressSchema;
 
 export const revertRange: Route = route(
   {

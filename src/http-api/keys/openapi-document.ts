@@ -1,6 +1,6 @@
 import { OpenAPIHono, type RouteConfig } from '@hono/zod-openapi';
 import { softwareVersion } from '../../config/software-version.ts';
-import { progressSchema } from './history-routes.ts';
+import { revertEventSchema } from './history-routes.ts';
 import type { Route } from './route.ts';
 import { changeSchema } from './watch-keys.ts';
 
@@ -11,7 +11,7 @@ export function openApiDocument(routes: readonly Route[]): object {
   registry.registerComponent('securitySchemes', 'accessToken', { type: 'http', scheme: 'bearer' });
   // OpenAPI 3.1 has no way to describe the events of a stream, so nothing else refers to these schemas.
   registry.register('KeyChange', changeSchema);
-  registry.register('RevertProgress', progressSchema);
+  registry.register('RevertProgress', revertEventSchema);
   for (const { config } of routes) {
     registry.registerPath(config);
     if (config.method === 'get') registry.registerPath(headOf(config));

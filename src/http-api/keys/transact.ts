@@ -32,11 +32,9 @@ const resultSchema = z
     replayed: z
       .boolean()
       .openapi({ description: 'Whether an earlier request with the same `Idempotency-Key` applied it.' }),
-    counts: z
-      .array(z.object({ write: z.int(), path: z.array(z.string()), count: z.string() }))
-      .openapi({
-        description: 'The new count of each counter that the caller may read, with its position in `writes`.',
-      }),
+    counts: z.array(z.object({ write: z.int(), path: z.array(z.string()), count: z.string() })).openapi({
+      description: 'The new count of each counter that the caller may read, with its position in `writes`.',
+    }),
     results: z.array(keySchema.extend(stateSchema.shape)),
   })
   .partial()

@@ -300,8 +300,8 @@ export interface ChangePlan {
   /** The number of partition copies that move to another node. */
   copiesMoved: number;
   /**
-   * The total number of partition copies: the number of partitions times the replication factor. In a cluster with
-   * regions, all counts in the plan are summed over the distinct placements of the buckets.
+   * The total number of partition copies: the number of partitions times the replication factor. All counts in the
+   * plan are summed over the distinct placements of the buckets.
    */
   copies: number;
   /** All members, including joining and leaving nodes, sorted by ID. */
