@@ -91,12 +91,20 @@ function isOrdered(
   { range, from, folders, groups, byPartition }: BucketScanOptions<unknown>,
   version: BucketScanDependencies['version'],
 ): boolean {
+  const hasDelimiter = folders !== undefined && groups !== true;
+  // Tokens aren't signed, and a scan by partition would ignore both the folders and the ranges that the caller may read.
+  if (hasDelimiter && from.partition !== undefined)
+    throw invalid(
+      'resume_token',
+      'belongs to a scan without a delimiter. Start again without a token',
+      'resume-invalid',
+    );
   if (byPartition === true || from.partition !== undefined) return false;
   // A key group is one sorted run of records, so it needs no index.
   if (folders === undefined && isWithinKeyGroup(range)) return false;
   // A position in byte order comes from a node that already knows of the upgrade.
   if (version.isUpgraded || from.after !== undefined) return true;
-  const field = range.reverse === true ? 'reverse' : folders !== undefined && groups !== true && 'delimiter';
+  const field = range.reverse === true ? 'reverse' : hasDelimiter && 'delimiter';
   if (field === false) return false;
   throw invalid(
     field,

@@ -2,6 +2,7 @@
 
 import { status } from '@grpc/grpc-js';
 import { expect, test } from 'vitest';
+import { partitionId } from '../../../src/core/identity.ts';
 import { AccessMode, Verb } from '../../../src/gen/kindred/v1/access.ts';
 import {
   ScanRequest_Content as Content,
@@ -254,4 +255,15 @@ test('a caller sees only the folders that lead to keys that it may read', async 
   expect(await level('prod/api/')).toEqual(['prod/api/a', 'prod/api/b/']);
   await expect(level('dev/')).rejects.toMatchObject({ code: status.PERMISSION_DENIED });
   await expect(list(cluster, 'n2')).rejects.toMatchObject({ code: status.PERMISSION_DENIED });
+
+  // Tokens aren't signed. A scan by partition would read beyond the grants, and fail only if it found a key there.
+  const request = { range: { start: Buffer.from('prod/api/x') }, delimiter };
+  const [first] = await collect(cluster.node('n2').keyValue.scan(request));
+  const { resumeTokens } = cluster.node('n2').server.parts.scans;
+  const start = { position: { partition: partitionId(0), after: undefined }, rows: 0, bytes: 0 };
+  const resumeToken = resumeTokens.encode(start, first?.resumeToken.subarray(1, 9) as Uint8Array);
+  await expect(list(cluster, 'n2', { ...request, resumeToken })).rejects.toMatchObject({
+    code: status.INVALID_ARGUMENT,
+    detail: { field: 'resume_token' },
+  });
 });
