@@ -14,7 +14,6 @@ const replica = nodeId('n1');
 function scanOf(
   bytesOf: (partition: number) => number,
   count = 1,
-  limit?: number,
 ): {
   readonly asked: number[];
   readonly parts: AsyncGenerator<FoundKeys<never>, void, undefined>;
@@ -47,7 +46,6 @@ function scanOf(
     }),
     range: { from: Uint8Array.of(0), to: Uint8Array.of(255, 255) },
     from: scanStart,
-    limit,
     records: true,
     withDeleted: false,
     read: async () => undefined,
@@ -73,18 +71,17 @@ test('reads ahead at most a megabyte of large records, but many partitions of sm
   expect(small.asked.length - 60).toBeGreaterThan(20);
 });
 
-test('only a scan without a limit reads several partitions with hundreds of keys ahead', async () => {
-  const [unlimited, limited] = [scanOf(() => 100, 200), scanOf(() => 100, 200, 10_000)];
-  for (const { parts } of [unlimited, limited]) await take(parts, 4);
-  expect(unlimited.asked.length - 4).toBeGreaterThanOrEqual(4);
-  expect(limited.asked.length - 4).toBe(1);
+test('reads several partitions with hundreds of keys ahead', async () => {
+  const { asked, parts } = scanOf(() => 100, 200);
+  await take(parts, 4);
+  expect(asked.length - 4).toBeGreaterThanOrEqual(4);
 });
 
 test('discards read-ahead that exceeds the buffer and reads it again later', async () => {
-  const { asked, parts } = scanOf((partition) => (partition < 100 ? 10 : 100_000), 1, 10_000);
+  const { asked, parts } = scanOf((partition) => (partition < 100 ? 10 : 100_000));
   const keys = await take(parts, partitions);
   expect(keys).toEqual(Array.from({ length: partitions }, (_, partition) => partition));
   const again = asked.length - partitions;
   expect(again).toBeGreaterThan(20);
-  expect(again).toBeLessThan(100);
+  expect(Math.max(...[...Map.groupBy(asked, (each) => each).values()].map(({ length }) => length))).toBe(2);
 });

@@ -35,7 +35,7 @@ export interface FoundKeys<Read> {
 }
 
 export interface BucketScanOptions<Read> extends Omit<RangeScanOptions<Read>, 'ownersOf'> {
-  /** Reads partition by partition, which is faster for all records of a bucket. `groups`, `witnesses` and `replicas` require it. */
+  /** Reads partition by partition, which is faster for all records of a bucket. `witnesses` and `replicas` require it. */
   readonly byPartition?: boolean | undefined;
   /** Returns one row for each folder instead of its keys. */
   readonly folders?: FolderRule | undefined;
@@ -57,13 +57,9 @@ export const scanStart: ScanPosition = { partition: undefined, after: undefined 
 
 /** The initial and maximum number of partitions that are read concurrently. */
 const aheadMin = 2;
-const aheadMax = 128;
-/** The maximum for a scan without a limit. On a busy cluster, round trips dominate the time that a small bucket takes. */
-const unlimitedAheadMax = 512;
+const aheadMax = 512;
 /** Limits the memory of concurrent scans. Once a node has this many pending reads, each scan reads only `aheadMin` partitions ahead. */
 const pendingMax = 2_048;
-/** A scan with a limit doubles its read-ahead only after a partition with at most this many keys, because it may stop soon. */
-const fewKeys = 128;
 
 /** The page size for listing key groups. It is big enough to span many small groups, but limits wasted reads in a large group. */
 const groupRecordsMax = 128;
@@ -155,8 +151,6 @@ export async function* scanRange<Read>(
   const held: HeldBytes = { bytes: 0 };
   /** The number and total size of the first batches read from each partition. Used to estimate how far to read ahead. */
   const seen = { parts: 0, bytes: 0 };
-  const isUnlimited = options.limit === undefined;
-  const widthMax = isUnlimited ? unlimitedAheadMax : aheadMax;
   let width = aheadMin;
   let following: number = from.partition;
   const begin = (): void => {
@@ -178,24 +172,21 @@ export async function* scanRange<Read>(
     // The scan resumed at the very end of the range.
     if (reading === undefined) return yield { partition: last, found: [], next: undefined, fraction: 1 };
     const { partition, scan } = reading;
-    let keys = 0;
     let part = await reading.first();
     seen.parts++;
     seen.bytes += part.bytes;
     while (part.through !== undefined) {
-      keys += part.found.length;
       const fraction = fractionDone(range, partition, partitions);
       yield { partition, found: part.found, next: { partition, after: part.through }, fraction };
       const skipsGroups = options.groups === true && part.found.length > 0;
       recordsMax = Math.min(skipsGroups ? groupRecordsMax : pageRecordsMax, recordsMax * pageGrowth);
       part = await scan.next(rangeAfter(range, part.through));
     }
-    keys += part.found.length;
     // Read ahead only enough partitions to fill half of the buffer. Partitions are similar in size, so the results nearly always
     // fit.
     const fitting = Math.floor((aheadBytesMax / 2) * (seen.parts / Math.max(1, seen.bytes)));
-    const wanted = keys <= fewKeys || isUnlimited ? width * 2 : width >> 1;
-    width = Math.max(aheadMin, Math.min(widthMax, fitting, wanted, options.meter?.pagesPerStep ?? wanted));
+    const widthMax = Math.min(aheadMax, fitting, options.meter?.pagesPerStep ?? aheadMax);
+    width = Math.max(aheadMin, Math.min(widthMax, width * 2));
     const isLast = partition === last;
     const next = isLast ? undefined : { partition: partitionId(partition + 1), after: undefined };
     const fraction = next === undefined ? 1 : fractionDone(range, next.partition, partitions);

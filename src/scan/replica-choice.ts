@@ -39,8 +39,7 @@ export interface ScannedOwners {
 export interface ReplicaMerge {
   /** True to read whichever replicas are up, and to skip a partition that has none. */
   readonly allowsIncomplete: boolean;
-  /** Combines one or more records of a key. */
-  /** Returns `undefined` if the key must be read instead. */
+  /** Combines one or more records of a key. Returns `undefined` if the key must be read instead. */
   merge(records: readonly Uint8Array[]): Uint8Array | undefined;
 }
 
