@@ -1,6 +1,7 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { partial } from '../../test/support/fakes/partial.ts';
 import { ClusterTime } from '../core/causality/cluster-time.ts';
 import { encodeRecord } from '../core/causality/record-codec.ts';
 import { partitionId, replicaId } from '../core/identity.ts';
@@ -9,7 +10,7 @@ import { unthrottled } from '../core/rate-limit/throttle.ts';
 import { ReplicaError_Kind, ScanPartition } from '../gen/kindred/peer/v1/peer.ts';
 import type { StoredEntry } from '../storage/stores/record-store.ts';
 import { pageCalls } from './page-calls.ts';
-import { type PagesRequest, type PartitionPage, PartitionPages } from './partition-pages.ts';
+import { type PagesRequest, type PartitionPage, PartitionPages, storedRoots } from './partition-pages.ts';
 
 const request: PagesRequest = {
   ownerClass: stableOwnerClass(3),
@@ -45,6 +46,17 @@ test('the hash matches the snapshot, despite concurrent writes', async () => {
   });
   expect(await pages.read(request)).toMatchObject([{ records: [{ isLive: true }], hash: '0.0' }]);
   expect(writes).toBe(1);
+});
+
+test('a partition has no root while a write or a journal entry is pending', () => {
+  const root = { high: 0, low: 1 };
+  const rootOf = storedRoots(
+    { pendingPartitions: () => [partitionId(1)] },
+    [partitionId(2)],
+    partial({ rootsOf: () => () => root }),
+    request.ownerClass,
+  );
+  expect([0, 1, 2].map((each) => rootOf(partitionId(each)))).toEqual([root, undefined, undefined]);
 });
 
 test('a page reports how far it read, including tombstones, and lists corrupt records', async () => {

@@ -7,6 +7,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     name: 'pages-joined-too-far',
     bug: 'a scan returns keys past the end of the shortest page, where another replica may have more',
     repeats: 'merges of sorted pages that mistake the end of a page for the end of the data',
+    caughtBy: 'test/property/joined-pages.test.ts',
     patches: [
       {
         file: 'src/scan/core/joined-pages.ts',
@@ -19,6 +20,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     name: 'scan-overlooks-writes-under-way',
     bug: 'a replica claims that its Merkle tree matches its listing, while writes in the tree are still in flight to disk',
     repeats: 'a snapshot that does not wait for the log',
+    caughtBy: 'src/scan/partition-pages.test.ts',
     patches: [
       {
         file: 'src/scan/partition-pages.ts',
@@ -31,13 +33,13 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     name: 'tree-read-after-the-walk',
     bug: 'a replica reports its tree hash from after the walk, which missed concurrent writes',
     repeats: 'a checksum of a later state than the one that was copied',
+    caughtBy: 'src/scan/partition-pages.test.ts',
     patches: [
       {
         file: 'src/scan/partition-pages.ts',
         was: 'return pages;',
-        // Walking a simulated disk takes no time, so add a delay.
         becomes:
-          'await new Promise((resolve) => this.#deps.env.timers.after(20, resolve)); return pages.map((page, at) => ({ ...page, hash: page.hash && this.#hashes(request)[at] }));',
+          'return pages.map((page, at) => ({ ...page, hash: page.hash && this.#hashes(request)[at] }));',
       },
     ],
   },
@@ -45,6 +47,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     name: 'token-forgets-its-key',
     bug: 'a resumed scan skips to the next partition',
     repeats: 'cursors that are specific to one node, but used on another',
+    caughtBy: 'test/property/scan.test.ts',
     patches: [
       {
         file: 'src/scan/range-scan.ts',
@@ -57,6 +60,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     name: 'differing-keys-left-out',
     bug: 'a scan returns only the keys on which all replicas agree',
     repeats: 'Cassandra: range reads without read repair',
+    caughtBy: 'test/property/scan.test.ts',
     patches: [
       {
         file: 'src/scan/partition-scan.ts',
@@ -69,6 +73,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     name: 'reverse-pages-joined-upwards',
     bug: 'the pages of a descending scan are merged in ascending order',
     repeats: 'iterators that compare in one direction only',
+    caughtBy: 'test/property/scan.test.ts',
     patches: [
       {
         file: 'src/scan/partition-scan.ts',
