@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { crc32 } from './crc32.ts';
 
 test('matches the checksum of stored data for any length and offset', () => {
-  for (const length of [0, 1, 511, 512, 513, 4_096, 100_000]) {
+  for (const length of [0, 1, 39, 40, 41, 511, 512, 513, 4_096, 100_000]) {
     const bytes = Uint8Array.from(
       { length: length + 3 },
       (_, index) => (index * 31 + length) & 0xff,

@@ -82,6 +82,13 @@ export function placingPart(recordKey: Uint8Array): Uint8Array {
   return recordKey[at] === withGroup ? recordKey.subarray(0, at + 2 + (recordKey[at + 1] ?? 0)) : recordKey;
 }
 
+/** Returns the length of the key without its bucket and group. */
+export function keyLengthOf(recordKey: Uint8Array): number {
+  let at = 0;
+  while ((recordKey[at] as number) > withGroup) at++;
+  return recordKey.length - at - (recordKey[at] === withGroup ? 2 + (recordKey[at + 1] ?? 0) : 1);
+}
+
 /** Parses a trusted record key. Throws if it is invalid. */
 export function splitRecordKey(recordKey: Uint8Array): RecordName {
   const name = readRecordKey(recordKey);

@@ -1,7 +1,7 @@
 import type { Strength } from '../../core/consistency-level.ts';
 import { invalid, OperationError, tooLarge } from '../../core/failure.ts';
 import { allKeys, groupsOf, type RecordRange, recordRangeOf } from '../../core/layout/key-range.ts';
-import { type RecordName, splitRecordKey } from '../../core/layout/record-key.ts';
+import { keyLengthOf, type RecordName, splitRecordKey } from '../../core/layout/record-key.ts';
 import { keyTarget, type Permission, rangeTarget } from '../../core/permission.ts';
 import {
   ScanRequest_Content as Content,
@@ -141,11 +141,12 @@ function rowFor(
   responses: ScanResponses,
 ): ScannedRow {
   const folder = found.kind === 'held' ? found.folder : undefined;
-  const key = splitRecordKey(folder ?? found.recordKey);
+  const recordKey = folder ?? found.recordKey;
+  const bytes = keyLengthOf(recordKey);
+  if (content === 'count') return { row: undefined, bytes };
+  const key = splitRecordKey(recordKey);
   if (content === 'groups')
     return { row: { key: { ...key, groupKey: noBytes }, result: undefined }, bytes: key.group?.length ?? 0 };
-  const bytes = key.key.length + (key.groupKey?.length ?? 0);
-  if (content === 'count') return { row: undefined, bytes };
   if (folder !== undefined) return { row: { key, result: undefined, folder: true }, bytes };
   if (content === 'versions') {
     const result = responses.of(found);

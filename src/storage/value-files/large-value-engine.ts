@@ -224,10 +224,10 @@ class LargeValueEngine implements StorageEngine {
   *#resolvedBlocks(at: number, entries: readonly Entry[]): Iterable<readonly EntryBlock[]> {
     let resolved: Entry[] = [];
     let bytes = 0;
-    for (const [key, value] of entries) {
+    for (const entry of entries) {
       this.#state.check();
-      const whole = this.#resolved(key, value);
-      resolved.push([key, whole]);
+      const whole = this.#resolved(entry[0], entry[1]);
+      resolved.push(whole === entry[1] ? entry : [entry[0], whole]);
       bytes += whole.length;
       if (bytes < blockBytes) continue;
       yield [{ at, entries: resolved }];

@@ -17,6 +17,7 @@ import { LogRecorder, proofKey } from './sync-record.ts';
 type Call<Kind> = Extract<ThreadCall, { readonly kind: Kind }>;
 
 const sliceMs = 0.5;
+const denseStepsPerCheck = 16;
 const pageBytesMax = 256 * 1024;
 const commitAttemptsMax = 8;
 const noValue = new Uint8Array(0);
@@ -189,7 +190,10 @@ interface PageInProgress {
 
 type SliceOutcome = 'done' | 'full' | 'out-of-time';
 
-function runSlice(page: PageInProgress, { cursor: id, action, entriesMax }: Call<'page'>): SliceOutcome {
+function runSlice(
+  page: PageInProgress,
+  { cursor: id, action, entriesMax, slicesMax }: Call<'page'>,
+): SliceOutcome {
   if (writeFailure !== undefined) throw writeFailure;
   const cursor = cursors.get(id);
   if (cursor === undefined) throw new Error('the cursor is closed');
@@ -203,8 +207,11 @@ function runSlice(page: PageInProgress, { cursor: id, action, entriesMax }: Call
   };
   const isFull = (): boolean => ranges.length >= entriesMax || fields.length >= pageBytesMax;
   let endMs: number | undefined;
-  while (!cursor.isDone && !isFull()) {
+  // Tiny entries share a table block, so few of them can wait for the disk.
+  const stepsPerCheck = slicesMax > 1 ? denseStepsPerCheck : 1;
+  for (let steps = 0; !cursor.isDone && !isFull(); steps++) {
     cursor.step(visit);
+    if (steps % stepsPerCheck !== 0) continue;
     const nowMs = clock.monotonicMs();
     // The first step doesn't count. Otherwise, a slice on a slow disk would end right after its seek.
     endMs ??= nowMs + sliceMs;
