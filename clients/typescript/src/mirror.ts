@@ -195,7 +195,8 @@ export class Mirror<T> {
     const nowMs = Date.now();
     if (this.#staleSince === undefined) {
       for (const [name, { held, untilMs }] of this.#behind)
-        if (performance.now() >= untilMs) step.set(name, held);
+        if (performance.now() >= untilMs || (this.#copy.get(name) as Held<T>).expiresAtMs <= nowMs)
+          step.set(name, held);
     } else if (nowMs >= this.#staleSince.getTime() + EXPIRY_DELAY_MS) {
       for (const [name, { expiresAtMs }] of this.#copy) if (expiresAtMs <= nowMs) step.set(name, undefined);
     }

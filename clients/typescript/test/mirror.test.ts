@@ -111,6 +111,14 @@ test('keeps a value that is newer than the reloaded one, unless the cluster has 
   expect(seen).toEqual(['a=5,b=6', 'a=4,b=6']);
 });
 
+test('gives up a newer value when it expires', async () => {
+  const { send, seen, tick } = await mirrorOf(change('a', '5', 5, 6));
+  send({ gap: true, changes: [change('a', '3', 3), change('b', '3', 3)], synced: true });
+  await eventually(() => expect(seen).toEqual(['a=5,b=3']));
+  tick();
+  expect(seen).toEqual(['a=5,b=3', 'a=3,b=3']);
+});
+
 test('drops expired keys by its own clock only after it has been stale for a while', async () => {
   const { mirror, send, tick } = await mirrorOf(change('a', '1', 1, 2), change('b', '1'));
   vi.useFakeTimers({ toFake: ['Date'] });
