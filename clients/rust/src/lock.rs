@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::{Code, Status, Streaming};
 
 use crate::backoff::Backoff;
@@ -486,9 +486,8 @@ impl Held {
         match touched.await {
             Ok(touched) if touched.is_applied() => {
                 self.state.send_if_modified(|until| {
-                    if until.is_some() {
-                        *until = Some(sent + self.ttl);
-                    }
+                    // Renewals can overlap, so an older one may end last.
+                    *until = until.map(|until| until.max(sent + self.ttl));
                     false
                 });
                 Ok(true)
@@ -514,31 +513,32 @@ async fn expire(held: Arc<Held>) {
 
 /// Renews the lease periodically until the lock is lost.
 async fn renew(held: Arc<Held>) {
-    // Renew often enough that two renewals in a row can fail without the lease expiring.
-    let interval = held.ttl.mul_f64(0.3);
-    let Some(until) = *held.state.borrow() else {
-        return;
-    };
-    // Measure the lease from when the request was sent, not from when the response arrived.
-    let mut next = until
-        .checked_sub(held.ttl.saturating_sub(interval))
-        .unwrap_or_else(Instant::now);
-    loop {
-        let Some(until) = *held.state.borrow() else {
-            return;
-        };
-        sleep_until(next.min(until)).await;
-        let began = Instant::now();
-        if began >= until {
-            break;
-        }
-        match timeout(interval.min(until - began), held.touch()).await {
-            Ok(Ok(true)) => next = began + interval,
-            Ok(Ok(false)) => break,
-            Ok(Err(_)) | Err(_) => next = Instant::now() + interval / 10,
-        }
+    // A slow renewal may still succeed, so it isn't canceled. If it takes too long, a second one starts alongside it.
+    tokio::select! {
+        () = renew_at(&held, held.ttl.mul_f64(0.3)) => {}
+        () = renew_at(&held, held.ttl.mul_f64(0.6)) => {}
     }
     held.state.send_replace(None);
+}
+
+/// Renews the lease whenever its last renewal reaches an age. Returns when the lock is lost.
+async fn renew_at(held: &Held, age: Duration) {
+    loop {
+        let until = *held.state.borrow();
+        let Some(until) = until.filter(|&until| Instant::now() < until) else {
+            return;
+        };
+        let wait = (until - Instant::now()).saturating_sub(held.ttl.saturating_sub(age));
+        if !wait.is_zero() {
+            sleep(wait).await;
+            continue;
+        }
+        match timeout_at(until, held.touch()).await {
+            Ok(Ok(true)) | Err(_) => {}
+            Ok(Ok(false)) => return,
+            Ok(Err(_)) => sleep_until(until.min(Instant::now() + held.ttl.mul_f64(0.03))).await,
+        }
+    }
 }
 
 /// Returns the write options that linearizable buckets require, regardless of the client's defaults.

@@ -152,6 +152,26 @@ async fn lock_is_lost_when_a_renewal_is_rejected() {
 }
 
 #[tokio::test]
+async fn a_lock_lasts_while_every_renewal_takes_a_third_of_its_ttl() {
+    let ttl = Duration::from_secs(4);
+    let (renewals, mut renewed) = tokio::sync::watch::channel(0);
+    let node = Node::start(move |operation| match (operation, touched()) {
+        (Op::Touch(_), Reply::Success(result)) => {
+            renewals.send_modify(|count| *count += 1);
+            Reply::Slow(ttl / 3, result)
+        }
+        _ => put_reply(true, 7),
+    })
+    .await;
+    let client = client_of(&[&node]).connect().await.unwrap();
+    let lock = client.lock("locks", "key").ttl(ttl).await.unwrap();
+    tokio::select! {
+        () = lock.lost() => panic!("the lock was lost"),
+        _ = renewed.wait_for(|&count| count > 6) => {}
+    }
+}
+
+#[tokio::test]
 async fn lock_is_lost_after_its_ttl_when_renewals_hang() {
     let node = Node::start(|operation| match operation {
         Op::Put(_) => put_reply(true, 7),

@@ -3,6 +3,7 @@
 use std::future::pending;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use prost::Message as _;
 use tokio::net::{TcpListener, TcpSocket};
@@ -30,6 +31,8 @@ use super::topology::Topology;
 pub(super) enum Reply {
     Success(OpResult),
     Fail(Status),
+    /// Respond to a unary call after a delay.
+    Slow(Duration, OpResult),
     /// Never respond.
     Hang,
     /// End the operation's stream without responding.
@@ -167,6 +170,10 @@ impl Service {
         match self.reply(operation) {
             Reply::Success(result) => Ok(result),
             Reply::Fail(status) => Err(status),
+            Reply::Slow(delay, result) => {
+                tokio::time::sleep(delay).await;
+                Ok(result)
+            }
             Reply::Hang => pending().await,
             Reply::EndStream | Reply::FailStream(_) => {
                 unreachable!("a unary call has no stream to end")
@@ -181,6 +188,7 @@ impl Service {
             match self.reply(operation) {
                 Reply::Success(result) => replies.push((index, Ok(result))),
                 Reply::Fail(status) => replies.push((index, Err(item_status(&status)))),
+                Reply::Slow(..) => unreachable!("only a unary call can be slow"),
                 Reply::Hang => {}
                 Reply::EndStream => return (replies, Some(Status::ok(""))),
                 Reply::FailStream(status) => return (replies, Some(status)),

@@ -11,6 +11,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
 
 /**
  * A lock that is held until it is closed or lost.
@@ -39,15 +40,12 @@ public final class HeldLock implements AutoCloseable {
   private final CausalContext context;
   private final long token;
 
-  /**
-   * The interval between renewals. It is short enough that two renewals in a row can fail without
-   * the lock expiring.
-   */
+  /** The time after which a lease is renewed. A second renewal starts after twice as long. */
   private final Duration interval;
 
   private final CompletableFuture<Void> ended = new CompletableFuture<>();
   private final Set<Key> attached = ConcurrentHashMap.newKeySet();
-  private volatile long untilNanos;
+  private final AtomicLong untilNanos;
 
   HeldLock(
       KindredAsyncClient client,
@@ -63,7 +61,7 @@ public final class HeldLock implements AutoCloseable {
     this.context = taken.context();
     this.token = taken.revision();
     this.interval = ttl.multipliedBy(3).dividedBy(10);
-    this.untilNanos = sentNanos + ttl.toNanos();
+    this.untilNanos = new AtomicLong(sentNanos + ttl.toNanos());
   }
 
   /**
@@ -84,7 +82,7 @@ public final class HeldLock implements AutoCloseable {
    * @return false once the lock is lost or closed
    */
   public boolean isHeld() {
-    return !ended.isDone() && System.nanoTime() - untilNanos < 0;
+    return !ended.isDone() && nanosLeft() > 0;
   }
 
   /**
@@ -182,47 +180,50 @@ public final class HeldLock implements AutoCloseable {
 
   /** Renews the lease periodically until the lock is closed or lost. */
   void keep() {
-    touchIn(Duration.ofNanos(untilNanos - System.nanoTime()).minus(ttl).plus(interval));
+    // A slow renewal may still succeed, so it isn't canceled. A second one starts alongside it.
+    renewAt(interval);
+    renewAt(interval.multipliedBy(2));
   }
 
   /** Ends the lock when its lease expires, even if the client has been closed by then. */
   void endAfterTtl() {
     ended
         .copy()
-        .completeOnTimeout(null, untilNanos - System.nanoTime(), TimeUnit.NANOSECONDS)
+        .completeOnTimeout(null, nanosLeft(), TimeUnit.NANOSECONDS)
         .thenRunAsync(() -> ended.complete(null), engine::execute);
   }
 
-  private void touchIn(Duration wait) {
-    Duration left = Duration.ofNanos(untilNanos - System.nanoTime());
-    Duration soon = wait.compareTo(left) < 0 ? wait : left;
-    if (!engine.later(soon.isNegative() ? Duration.ZERO : soon, Context.ROOT, this::touchNow)) {
-      // The client is closed.
+  private long nanosLeft() {
+    return untilNanos.get() - System.nanoTime();
+  }
+
+  /** Renews the lease whenever its last renewal reaches an age. */
+  private void renewAt(Duration age) {
+    long leftNanos = nanosLeft();
+    long waitNanos = leftNanos - ttl.minus(age).toNanos();
+    if (ended.isDone() || leftNanos <= 0) {
       ended.complete(null);
+    } else if (waitNanos > 0) {
+      renewLater(age, waitNanos);
+    } else {
+      touch(Duration.ofNanos(leftNanos), Context.ROOT)
+          .whenComplete(
+              (held, error) -> {
+                if (error == null && !held) {
+                  ended.complete(null);
+                } else {
+                  renewLater(age, interval.toNanos() / 10);
+                }
+              });
     }
   }
 
-  private void touchNow() {
-    long beganNanos = System.nanoTime();
-    Duration left = Duration.ofNanos(untilNanos - beganNanos);
-    if (ended.isDone()) {
-      return;
-    }
-    if (left.isNegative() || left.isZero()) {
+  private void renewLater(Duration age, long waitNanos) {
+    Duration wait = Duration.ofNanos(Math.min(waitNanos, nanosLeft()));
+    if (!engine.later(wait, Context.ROOT, () -> renewAt(age))) {
+      // The client is closed.
       ended.complete(null);
-      return;
     }
-    touch(left.compareTo(interval) < 0 ? left : interval, Context.ROOT)
-        .whenComplete(
-            (held, error) -> {
-              if (error != null) {
-                touchIn(interval.dividedBy(10));
-              } else if (held) {
-                touchIn(interval.minusNanos(System.nanoTime() - beganNanos));
-              } else {
-                ended.complete(null);
-              }
-            });
   }
 
   /** Renews the lease and returns whether the lock is still held. */
@@ -239,7 +240,9 @@ public final class HeldLock implements AutoCloseable {
               }
               boolean held = error == null && touched.applied();
               if (held) {
-                untilNanos = sentNanos + ttl.toNanos();
+                // Renewals can overlap, so an older one may end last.
+                untilNanos.accumulateAndGet(
+                    sentNanos + ttl.toNanos(), (old, next) -> next - old > 0 ? next : old);
               }
               return held;
             });

@@ -14,8 +14,10 @@ import io.kindred.v1.PutResponse;
 import io.kindred.v1.TouchResponse;
 import java.time.Duration;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.BooleanSupplier;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -152,6 +154,22 @@ class LockTest {
     lock.lost().join();
     assertEquals(2, touches.get());
     assertFalse(lock.isHeld());
+  }
+
+  @Test
+  void aSlowRenewalContinuesWhenTheNextOneStarts() {
+    scriptPuts(putResponse(true, 7));
+    AtomicReference<Context> first = new AtomicReference<>();
+    CompletableFuture<Boolean> wasCanceled = new CompletableFuture<>();
+    node.onTouch =
+        (request, observer) -> {
+          if (!first.compareAndSet(null, Context.current())) {
+            wasCanceled.complete(first.get().isCancelled());
+          }
+        };
+    HeldLock lock = client.lock(KEY).withTtl(Duration.ofSeconds(4)).acquire();
+    assertFalse(wasCanceled.join());
+    lock.close();
   }
 
   @Test
