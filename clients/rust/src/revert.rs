@@ -205,6 +205,24 @@ impl RevertPrefix {
         self
     }
 
+    /// Restores only the keys that have been deleted, and changes no key that has a value.
+    pub fn deletions_only(mut self) -> Self {
+        self.request.deletions_only = true;
+        self
+    }
+
+    /// Undoes only the writes of this identity.
+    pub fn author(mut self, author: impl Into<String>) -> Self {
+        self.request.author = Some(author.into());
+        self
+    }
+
+    /// Uses only the replicas in the client's region.
+    pub fn locally(mut self) -> Self {
+        self.request.local = true;
+        self
+    }
+
     async fn run(self) -> Result<RevertedPrefix, Error> {
         let Self { client, request } = self;
         let has_prefix = request.range.iter().any(|range| !range.prefix.is_empty());

@@ -236,7 +236,15 @@ export const shapes: Readonly<Record<ShapeName, Shape>> = {
   deleteRange: { ...stream, start: bytes, end: bytes, local: boolean },
   history: { ...strength, ...call, at: point, limit: number },
   revert: { ...write, ...call, to: point, context, dryRun: boolean },
-  revertPrefix: { ...wholeBucket, to: date, writtenBefore: date, dryRun: boolean },
+  revertPrefix: {
+    ...wholeBucket,
+    to: date,
+    writtenBefore: date,
+    deletionsOnly: boolean,
+    author: string,
+    local: boolean,
+    dryRun: boolean,
+  },
 };
 
 /** Throws KindredError if an option is unknown or has the wrong type. Options that are undefined are ignored. */

@@ -90,6 +90,12 @@ export interface RevertPrefixOptions extends StreamOptions, WholeBucketOptions {
   readonly to: Date;
   /** Skips the keys that were written at or after this time. Default: the start of the call. */
   readonly writtenBefore?: Date | undefined;
+  /** Restores only the keys that have been deleted, and changes no key that has a value. */
+  readonly deletionsOnly?: boolean | undefined;
+  /** Undoes only the writes of this identity. */
+  readonly author?: string | undefined;
+  /** Uses only the replicas in the client's region. */
+  readonly local?: boolean | undefined;
   /** Reports the outcomes without writing anything. */
   readonly dryRun?: boolean | undefined;
 }
@@ -201,13 +207,16 @@ export async function revertPrefix(
   options: RevertPrefixOptions,
 ): Promise<RevertPrefixResult> {
   checkOptions(options, shapes.revertPrefix, true);
-  const { to, writtenBefore, dryRun = false } = options;
+  const { to, writtenBefore, author, deletionsOnly = false, local = false, dryRun = false } = options;
   const request = prepared(true, () => {
     if (to === undefined) throw new InvalidArgument('to', `must be a Date, but got ${described(to)}`);
     return RevertRangeRequest.create({
       ...confirmedRange(bucket, prefix, options, 'revert'),
       to: wireTimestamp('to', to),
       writtenBefore: writtenBefore && wireTimestamp('written_before', writtenBefore),
+      deletionsOnly,
+      author,
+      local,
       dryRun,
     });
   });

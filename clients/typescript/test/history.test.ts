@@ -35,6 +35,20 @@ test('revertPrefix resumes after its last message, and adds up the outcomes', as
   });
 });
 
+test('revertPrefix can undo only the deletions of one author', async () => {
+  const requests: RevertRangeRequest[] = [];
+  async function* revertRange(request: RevertRangeRequest): AsyncGenerator<RevertRangeResponse> {
+    requests.push(request);
+    yield progress('a', RevertOutcome.REVERT_OUTCOME_RESTORED, true);
+  }
+  const bucket = clientOf([await node({ revertRange })]).bucket('b');
+  const narrow = { deletionsOnly: true, author: 'ann', local: true };
+  await bucket.revertPrefix('p', { to, ...narrow });
+  await bucket.revertPrefix('p', { to });
+  expect(requests).toMatchObject([narrow, { deletionsOnly: false, local: false }]);
+  expect(requests[1]?.author).toBeUndefined();
+});
+
 test('a revertPrefix that fails after it has started has an unknown outcome, and says how to continue', async () => {
   async function* revertRange(
     _: RevertRangeRequest,

@@ -9,18 +9,21 @@ import java.util.Objects;
 public final class RevertOptions {
 
   /** Restores the state that a key had before its latest write. */
-  public static final RevertOptions DEFAULT = new RevertOptions(null, false, null, null);
+  public static final RevertOptions DEFAULT =
+      new RevertOptions(null, false, null, RevertRangeRequest.getDefaultInstance());
 
   private final Point point;
   private final boolean dryRun;
   private final RequestId id;
-  private final Instant writtenBefore;
 
-  private RevertOptions(Point point, boolean dryRun, RequestId id, Instant writtenBefore) {
+  /** The options that apply only to a revert of many keys. */
+  private final RevertRangeRequest range;
+
+  private RevertOptions(Point point, boolean dryRun, RequestId id, RevertRangeRequest range) {
     this.point = point;
     this.dryRun = dryRun;
     this.id = id;
-    this.writtenBefore = writtenBefore;
+    this.range = range;
   }
 
   /**
@@ -30,7 +33,7 @@ public final class RevertOptions {
    * @return the options
    */
   public static RevertOptions to(Point point) {
-    return new RevertOptions(Objects.requireNonNull(point, "point"), false, null, null);
+    return new RevertOptions(Objects.requireNonNull(point, "point"), false, null, DEFAULT.range);
   }
 
   /**
@@ -39,7 +42,7 @@ public final class RevertOptions {
    * @return a copy of these options with the new setting
    */
   public RevertOptions asDryRun() {
-    return new RevertOptions(point, true, id, writtenBefore);
+    return new RevertOptions(point, true, id, range);
   }
 
   /**
@@ -49,7 +52,7 @@ public final class RevertOptions {
    * @return a copy of these options with the new setting
    */
   public RevertOptions named(RequestId requestId) {
-    return new RevertOptions(point, dryRun, requestId, writtenBefore);
+    return new RevertOptions(point, dryRun, requestId, range);
   }
 
   /**
@@ -60,7 +63,39 @@ public final class RevertOptions {
    * @return a copy of these options with the new setting
    */
   public RevertOptions withWrittenBefore(Instant time) {
-    return new RevertOptions(point, dryRun, id, time);
+    return with(range.toBuilder().setWrittenBefore(Requests.timestamp(time)));
+  }
+
+  /**
+   * Makes a revert of many keys restore only the deleted ones, and change no key that has a value.
+   *
+   * @return a copy of these options with the new setting
+   */
+  public RevertOptions withDeletionsOnly() {
+    return with(range.toBuilder().setDeletionsOnly(true));
+  }
+
+  /**
+   * Makes a revert of many keys undo only the writes of one identity.
+   *
+   * @param author the identity, as a history entry names it
+   * @return a copy of these options with the new setting
+   */
+  public RevertOptions withAuthor(String author) {
+    return with(range.toBuilder().setAuthor(author));
+  }
+
+  /**
+   * Makes a revert of many keys use only the replicas in the client's region.
+   *
+   * @return a copy of these options with the new setting
+   */
+  public RevertOptions locally() {
+    return with(range.toBuilder().setLocal(true));
+  }
+
+  private RevertOptions with(RevertRangeRequest.Builder changed) {
+    return new RevertOptions(point, dryRun, id, changed.build());
   }
 
   /** Returns the write options of a revert of one key. */
@@ -69,8 +104,9 @@ public final class RevertOptions {
   }
 
   RevertRequest.Builder forKey() {
-    if (writtenBefore != null) {
-      throw new IllegalArgumentException("writtenBefore applies only to a revert of many keys");
+    if (!range.equals(DEFAULT.range)) {
+      throw new IllegalArgumentException(
+          "withWrittenBefore, withDeletionsOnly, withAuthor and locally apply only to a revert of many keys");
     }
     RevertRequest.Builder request = RevertRequest.newBuilder().setDryRun(dryRun);
     return point == null ? request : request.setTo(point.toMessage());
@@ -81,10 +117,6 @@ public final class RevertOptions {
       throw new IllegalArgumentException(
           "a revert of many keys needs a time and no request ID: pass RevertOptions.to(Point.time(...))");
     }
-    RevertRangeRequest.Builder request =
-        RevertRangeRequest.newBuilder().setDryRun(dryRun).setTo(point.toMessage().getTime());
-    return writtenBefore == null
-        ? request
-        : request.setWrittenBefore(Requests.timestamp(writtenBefore));
+    return range.toBuilder().setDryRun(dryRun).setTo(point.toMessage().getTime());
   }
 }
