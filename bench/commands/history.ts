@@ -22,7 +22,7 @@ const mixes = { get: { read: 1 }, put: { update: 1 } };
 
 /** Returns exit code 1 if a call failed. */
 export async function runHistory(session: Session, options: HistoryOptions): Promise<number> {
-  const { policies, keys } = options;
+  const { policies } = options;
   const buckets = policies.flatMap((policy) => [
     { name: `${policy}-plain`, conflict_policy: policy },
     { name: `${policy}-history`, conflict_policy: policy, history: entries },
@@ -32,8 +32,11 @@ export async function runHistory(session: Session, options: HistoryOptions): Pro
     startKindred({ directory, engine: session.engine, buckets }),
   );
   const results = [];
-  for (const policy of policies) {
-    for (const valueBytes of sizes) {
+  for (const valueBytes of sizes) {
+    // Filling the history of one key writes 8 MB to each replica if the values are large.
+    const keys = valueBytes > 1_000 ? Math.ceil(options.keys / 5) : options.keys;
+    const ofSize = [];
+    for (const policy of policies) {
       const [plain, kept] = [`${policy}-plain`, `${policy}-history`];
       const filled = {
         target: 'kindred',
@@ -68,20 +71,23 @@ export async function runHistory(session: Session, options: HistoryOptions): Pro
         const [without, withHistory] = [plain, kept].map((bucket) =>
           rounds.map((round) => round[bucket] as LoadFigures),
         );
-        results.push({ policy, valueBytes, operation, ...compared(without ?? [], withHistory ?? []) });
+        ofSize.push({ policy, valueBytes, keys, operation, ...compared(without ?? [], withHistory ?? []) });
       }
     }
+    say(
+      `\n64 callers and ${whole(keys)} keys with history=${entries}; medians of ${options.rounds} rounds\n`,
+    );
+    const rows = ofSize.map(({ policy, operation, plain, kept, ratio, cpuRatio }) => [
+      policy,
+      `${operation}, ${whole(valueBytes)} bytes`,
+      whole(plain),
+      whole(kept),
+      percent(ratio),
+      percent(cpuRatio),
+    ]);
+    say(columnTable(['bucket', '', 'ops/s without', 'ops/s with', 'of the rate', 'of the CPU/op'], rows));
+    results.push(...ofSize);
   }
-  say(`\n64 callers and ${whole(keys)} keys with history=${entries}; medians of ${options.rounds} rounds\n`);
-  const rows = results.map(({ policy, valueBytes, operation, plain, kept, ratio, cpuRatio }) => [
-    policy,
-    `${operation}, ${whole(valueBytes)} bytes`,
-    whole(plain),
-    whole(kept),
-    percent(ratio),
-    percent(cpuRatio),
-  ]);
-  say(columnTable(['bucket', '', 'ops/s without', 'ops/s with', 'of the rate', 'of the CPU/op'], rows));
   await session.keepResults('history', { options, results });
   const failures = results.reduce((sum, result) => sum + result.failures, 0);
   if (failures > 0) say(`${failures} calls failed`);
