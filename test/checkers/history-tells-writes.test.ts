@@ -22,13 +22,13 @@ function done(
 }
 
 /** An entry is written as `author:value`, with `*` if it is current, and without a value if it is a deletion. */
-function problems(requests: PastRequest[], shown: readonly string[], limit = 3): string[] {
+function problems(requests: PastRequest[], shown: readonly string[], limit = 3, isLost = false): string[] {
   const entries = shown.map((text) => {
     const [author = '', value] = text.replace('*', '').split(':');
     return { author, value, isCurrent: text.endsWith('*') };
   });
   const past = { bucket: 'b', key: 'k', requests, reads: [{ sentMs: 100, returnedMs: 101, entries }] };
-  return historyTellsWrites(past, { limit, skewMs: 0 }).map(({ message }) =>
+  return historyTellsWrites(past, { limit, skewMs: 0, isLossExcused: () => isLost }).map(({ message }) =>
     message.replace(/\. The read.*/, ''),
   );
 }
@@ -80,4 +80,10 @@ test('a revert replaces only the writes that it has seen', () => {
   expect(problems(requests(['a', 'b']), reverted, 9)).toEqual([
     'the put of c by ann from 30 ms is not current, although no write that saw it has followed',
   ]);
+});
+
+test('lost disks excuse a missing entry, but no false author and no invented value', () => {
+  expect(problems([a, b], ['ann:b*'], 3, true)).toEqual([]);
+  expect(problems([a, b], ['bob:b*'], 3, true)).toEqual(['no write explains the entry b by bob (current)']);
+  expect(problems([a, b], ['ann:c*'], 3, true)).toEqual(['no put that may have been applied stored c']);
 });

@@ -55,6 +55,8 @@ interface HistoryRules {
   readonly limit: number;
   /** Entries are ordered by their timestamps, so a write can be older than one that ended up to this long before it. */
   readonly skewMs: number;
+  /** Called for each problem that lost disks can cause. They never excuse an invented value or a false author. */
+  readonly isLossExcused?: () => boolean;
 }
 
 export function historyTellsWrites(
@@ -64,12 +66,13 @@ export function historyTellsWrites(
   return reads.flatMap((read) => {
     const applied = requests.filter(({ mayBeApplied, sentMs }) => mayBeApplied && sentMs <= read.returnedMs);
     const shown = read.entries.map(entryText).join(', ');
-    return [
-      ...unexplained(read, applied),
+    const losses = [
+      ...repeated(read, applied),
       ...missing(read, applied, rules),
       ...unpurged(read, applied),
       ...overwritten(read, applied),
-    ].map((problem) => ({
+    ].filter(() => rules.isLossExcused?.() !== true);
+    return [...invented(read, applied), ...losses].map((problem) => ({
       checker: 'history-tells-writes',
       message: `${problem}. The read from ${read.sentMs} ms returned: ${shown}`,
       bucket,
@@ -80,20 +83,33 @@ export function historyTellsWrites(
   });
 }
 
-function unexplained({ entries }: HistoryRead, applied: readonly PastRequest[]): string[] {
-  const problems: string[] = [];
-  for (const { value } of entries)
+function invented({ entries }: HistoryRead, applied: readonly PastRequest[]): string[] {
+  return entries.flatMap((entry) => {
+    const { value } = entry;
     if (value !== undefined && !applied.some((request) => request.kind === 'put' && request.value === value))
-      problems.push(`no put that may have been applied stored ${value}`);
+      return `no put that may have been applied stored ${value}`;
+    return applied.some((request) => explains(request, entry))
+      ? []
+      : `no write explains the entry ${entryText(entry)}`;
+  });
+}
+
+function explains({ kind, author, value }: PastRequest, entry: ShownEntry): boolean {
+  return author === entry.author && (kind === 'revert' || value === entry.value);
+}
+
+function repeated({ entries }: HistoryRead, applied: readonly PastRequest[]): string[] {
+  const problems: string[] = [];
   for (const [author, own] of Map.groupBy(entries, (entry) => entry.author)) {
     const requests = applied.filter((request) => request.author === author);
     if (requests.some(({ mayWriteMany }) => mayWriteMany)) continue;
     // A revert can explain any entry, so it takes only what the other requests leave.
     const unused = requests.toSorted((a, b) => Number(a.kind === 'revert') - Number(b.kind === 'revert'));
     for (const entry of own) {
-      const at = unused.findIndex((request) => request.kind === 'revert' || request.value === entry.value);
-      if (at < 0) problems.push(`no write explains the entry ${entryText(entry)}`);
-      else unused.splice(at, 1);
+      const at = unused.findIndex((request) => explains(request, entry));
+      if (at >= 0) unused.splice(at, 1);
+      else if (requests.some((request) => explains(request, entry)))
+        problems.push(`no write explains the entry ${entryText(entry)}`);
     }
   }
   return problems;

@@ -80,8 +80,9 @@ export class Historians {
       violations.push(...(await bucket.end()));
       for (const past of bucket.pasts.values()) {
         const key = { ...past, ...cluster.observed(past.bucket, past.key) };
-        const found = historyTellsWrites(past, { limit: historyLimit, skewMs: 2 * clockErrorMs });
-        violations.push(...found.filter(() => !isExempt('lost-disks', hasLostMajority(key, cluster.faults))));
+        const isLossExcused = (): boolean => isExempt('lost-disks', hasLostMajority(key, cluster.faults));
+        const rules = { limit: historyLimit, skewMs: 2 * clockErrorMs, isLossExcused };
+        violations.push(...historyTellsWrites(past, rules));
       }
     }
     return violations;
