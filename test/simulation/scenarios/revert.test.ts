@@ -1,7 +1,7 @@
 /** Reading a key's history, and reverting keys and ranges, in every type of bucket. */
 
 import { randomBytes } from 'node:crypto';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import type { Timestamp } from '../../../src/gen/google/protobuf/timestamp.ts';
 import {
   type HistoryEntry,
@@ -10,6 +10,7 @@ import {
   revertOutcomeToJSON,
 } from '../../../src/gen/kindred/v1/history.ts';
 import { BlindWrite, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
+import { ScannedKeyReverts } from '../../../src/history/scanned-key-reverts.ts';
 import { collect, increment, keyOf, names, textOf, ttl } from './harness/requests.ts';
 import { shortGrace } from './harness/settings.ts';
 import { type ClusterOptions, SimulatedCluster } from './harness/simulated-cluster.ts';
@@ -270,3 +271,24 @@ test.for(policies)(
     for (const key of keys) expect(await store.get(key)).toEqual([key === last ? 'wanted' : 'good']);
   },
 );
+
+test('no resume token skips a page that has ended early', slow, async () => {
+  const store = await start('last-write-wins');
+  const to = await store.now();
+  for (const key of names(8)) await store.put(key, 'v'.repeat(500_000));
+  // A page ends like this if a key of a later page fails while one of its own keys waits for a retry.
+  const pages = vi.spyOn(ScannedKeyReverts.prototype, 'revertAll').mockResolvedValueOnce(undefined);
+  onTestFinished(() => pages.mockRestore());
+  const tokens = new Set<string>();
+  const read = async (): Promise<void> => {
+    for await (const { resumeToken } of store.history.revertRange({
+      range: { bucket: 'c' },
+      wholeBucket: true,
+      to,
+    }))
+      tokens.add(resumeToken.join());
+  };
+  await read();
+  expect(pages.mock.calls.length).toBeGreaterThan(1);
+  expect(tokens.size).toBe(1);
+});
