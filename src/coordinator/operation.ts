@@ -89,7 +89,7 @@ export type WriteResult =
       readonly versionsHeld: number;
       /** The key's CRDT state, if any. */
       readonly state?: TypedState | undefined;
-      /** The coordinating replica's record after the write and before it. A fallback node reports neither. */
+      /** The coordinating replica's record after the write and before it. A fallback node and a plain put report neither. */
       readonly record?: VersionedRecord | undefined;
       readonly before?: VersionedRecord | undefined;
       /** True if `before` includes the records of a quorum. */

@@ -31,6 +31,7 @@ import { storeAgain } from './store-again.ts';
 import { WriteHints } from './write-hints.ts';
 import type { WriteParts } from './write-parts.ts';
 import {
+  isOnlyReplica,
   type MadeVersion,
   needsMajority,
   type SentVersion,
@@ -158,8 +159,10 @@ export class ReplicatedWrite {
       const { dot, context, bytes, replayed, record, before } = outcome;
       const versionsHeld = siblingsIncluding(record, dot, this.#deps.clusterTime.nowMicros());
       const followsQuorum = read && versionsHeld > 0 ? hasRanked(this.#operation, read, replayed) : undefined;
-      const hasRead = read?.peers === 'quorum' || this.#plan.groups.every(({ nodes }) => nodes.length === 1);
-      this.#made = { dot, context, bytes, replayed, versionsHeld, followsQuorum, record, before, hasRead };
+      const hasRead = read?.peers === 'quorum' || isOnlyReplica(this.#plan, this.#deps.self);
+      const isPlainPut = intent.kind === 'write' && intent.value !== undefined && !intent.returnsPrevious;
+      const found = isPlainPut ? undefined : { record, before, hasRead };
+      this.#made = { dot, context, bytes, replayed, versionsHeld, followsQuorum, found };
       this.#mayBeOutranked = !read && !replayed && options.needsMajority && winsByTimestamp(intent, bucket);
       checkSiblings(this.#deps, bucket, recordKey, record);
       this.#isHeld = outcome.isHeld === true;
@@ -420,18 +423,17 @@ export class ReplicatedWrite {
     const { acked, synced, hinted } = core;
     const { self, replica } = this.#deps;
     const { recordKey, strength } = this.#operation;
-    const made = this.#made as MadeVersion;
-    const { dot, context, bytes, replayed, versionsHeld, record, before, hasRead } = made;
+    const { dot, context, bytes, replayed, versionsHeld, found } = this.#made as MadeVersion;
     const { mapVersion } = this.#plan.placed;
     const result: WriteResult = {
       kind: 'written',
       dot,
       context,
       versionsHeld,
-      state: record.state,
-      record,
-      before,
-      hasRead,
+      state: found?.record.state,
+      record: found?.record,
+      before: found?.before,
+      hasRead: found?.hasRead === true,
       report: { achieved: strength, acked, hinted, synced, replayed, coordinator: self, mapVersion },
     };
     if (this.#isBypassing) this.#deps.bypass.used();

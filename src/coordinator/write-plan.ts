@@ -73,15 +73,14 @@ export interface LeftHints {
   markOf(node: NodeId): number;
 }
 
-/** The parts of a version that the response needs. The full record isn't kept, because its many objects add GC pressure. */
-export interface MadeVersion
-  extends Pick<WrittenVersion, 'dot' | 'context' | 'bytes' | 'replayed' | 'record' | 'before'> {
+/** The parts of a version that the response needs. */
+export interface MadeVersion extends Pick<WrittenVersion, 'dot' | 'context' | 'bytes' | 'replayed'> {
   /** See `siblingsIncluding`. */
   readonly versionsHeld: number;
   /** See `RecordChange.followsQuorum`. */
   readonly followsQuorum: true | undefined;
-  /** True if the write has read a quorum first. */
-  readonly hasRead: boolean;
+  /** See `WriteResult`. A plain put doesn't keep the records, because their many objects add GC pressure. */
+  readonly found: (Pick<WrittenVersion, 'record' | 'before'> & { readonly hasRead: boolean }) | undefined;
 }
 
 export interface SentVersion {
@@ -89,4 +88,9 @@ export interface SentVersion {
   /** The timeout for calls to other nodes. */
   readonly timeoutMs: number;
   readonly remote: RelayedWrite | undefined;
+}
+
+/** Returns true if the write involves no other replica, not even in another region. */
+export function isOnlyReplica({ groups }: WritePlan, self: NodeId): boolean {
+  return groups.every(({ nodes }) => nodes.length === 1 && nodes[0] === self);
 }

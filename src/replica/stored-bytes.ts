@@ -12,7 +12,7 @@ import type { NodeContext } from '../context/node-context.ts';
 import type { ClusterTime } from '../core/causality/cluster-time.ts';
 import { deathOfEncoded } from '../core/causality/record-death.ts';
 import type { Death } from '../core/crdt/typed-state.ts';
-import { historyIn } from '../core/history/merge-history.ts';
+import { aboveFloor, historyIn } from '../core/history/merge-history.ts';
 import type { PartitionId } from '../core/identity.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import {
@@ -275,7 +275,8 @@ class ExpiringBytes {
 function expiryOf(record: Uint8Array): Expiry | undefined {
   let expiry = ownExpiryOf(record);
   if (expiry === undefined) return undefined;
-  for (const { value, at, expiresAt } of historyIn({ history: historyOfEncoded(record) }).entries) {
+  for (const { value, at, expiresAt } of aboveFloor(historyIn({ history: historyOfEncoded(record) }), [])
+    .entries) {
     if (value === undefined) continue;
     if (expiresAt === undefined) return undefined;
     if (expiresAt > expiry.expiresAtMicros)

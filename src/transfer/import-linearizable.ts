@@ -62,6 +62,8 @@ export async function importLinearizable(asked: LinearizableImport): Promise<Lin
   if (version?.value !== undefined)
     return await putValue(asked, Value.decode(version.value), version.expiresAt);
   if (state === undefined) return await noteDeadKey(asked);
+  // An update keeps the history that it finds.
+  if (record.history !== undefined) await noteDeadKey(asked);
   return await updateValue(
     asked,
     mergedValueOf(state),

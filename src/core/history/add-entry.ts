@@ -71,7 +71,7 @@ export function withEntry(
     purgedAt: purges ? at : history.purgedAt,
     entries: isOff ? kept : union(kept, [entryOf(write, at, after)]),
   };
-  const limited = withinLimits(aboveFloor(added, after), after, bucket, nowMicros);
+  const limited = withinLimits(added, after, bucket, nowMicros);
   return encodeWithin(limited, after, roomBytes);
 }
 

@@ -39,8 +39,10 @@ export function withinLimits(
   bucket: HistorySettings,
   nowMicros: number,
 ): History {
-  const { entries } = history;
-  const counted = raised(history, versions, countFloor(entries, bucket.history ?? 1), 'count');
+  // See `linearizable/taken-values.ts` for the entries below the floor.
+  const visible = aboveFloor(history, versions);
+  const { entries } = visible;
+  const counted = raised(visible, versions, countFloor(entries, bucket.history ?? 1), 'count');
   const aged = raised(counted, versions, ageFloor(entries, versions, agedBefore(bucket, nowMicros)), 'age');
   const hasExpired = ({ value, expiresAt }: Entry): boolean =>
     value !== undefined && expiresAt !== undefined && expiresAt <= nowMicros;

@@ -15,6 +15,7 @@ import { type HistorySettings, trimmedHistory } from '../history/history-limits.
 import { type HistoryHolder, historyIn } from '../history/merge-history.ts';
 import { encodeContent, plainValueOf } from './key-content.ts';
 import { absentSince, dotOfRevision, type LinearizableRecord } from './linearizable-record.ts';
+import { type Taken, takenEntries, withTakenValues } from './taken-values.ts';
 
 /** What the leader needs in order to add a put or delete to the history. */
 export interface Recording extends Authorship {
@@ -22,6 +23,8 @@ export interface Recording extends Authorship {
   readonly recordBytesMax: number;
   /** The history of an imported value. A key without a history takes it over, and the import then adds no entry. */
   readonly imported?: Uint8Array | undefined;
+  /** What a deletion has returned, if the record must keep that for a retry. */
+  readonly taken?: Taken | undefined;
 }
 
 type Written = Pick<LinearizableRecord, 'revision' | 'writtenAt' | 'value' | 'expiresAt'>;
@@ -36,8 +39,9 @@ export function historyAfter(
   recording: Recording | undefined,
   leaseExpiresAt?: number,
 ): Uint8Array | undefined {
-  if (recording === undefined || !touchesHistory(state, recording, recording.bucket)) return state.history;
-  const { bucket, recordBytesMax, imported } = recording;
+  if (recording === undefined) return state.history;
+  const { bucket, recordBytesMax, imported, taken } = recording;
+  if (taken === undefined && !touchesHistory(state, recording, bucket)) return undefined;
   const nowMicros = written.writtenAt;
   const replaced = state.lease === undefined ? state : { ...state, expiresAt: leaseExpiresAt ?? nowMicros };
   const [before, after] = [holderOf(replaced), versionsOf(written)];
@@ -49,7 +53,9 @@ export function historyAfter(
   const followsGap = state.value !== undefined && before.versions.length === 0;
   const write = { ...recording, version, madeAt: nowMicros, followsGap };
   const roomBytes = recordBytesMax - (written.value?.length ?? 0);
-  return withEntry(before, after, write, { bucket, nowMicros, roomBytes });
+  const history = withEntry(before, after, write, { bucket, nowMicros, roomBytes });
+  if (bucket.history !== undefined || recording.purges === true) return history;
+  return withTakenValues(state, history, version, { taken, roomBytes });
 }
 
 /** Returns the history after `tombstone` has replaced a value that has expired, or whose lease has ended. */
@@ -66,7 +72,7 @@ export function stateBefore(
   nowMicros: number,
 ): LinearizableRecord | undefined {
   if (bucket.history === undefined) return undefined;
-  const { entries, floor } = historyIn({ history: trimmedHistoryOf(record, bucket, nowMicros) });
+  const { entries, floor } = historyIn({ history: trimmedHistory(holderOf(record), bucket, nowMicros) });
   const index = entries.findIndex(({ dot }) => dot.counter === revision);
   const [entry, previous] = [entries[index], entries[index - 1]];
   if (entry === undefined || entry.followsGap || entry.at <= floor) return undefined;
@@ -82,12 +88,13 @@ export function stateBefore(
   };
 }
 
-/** See `trimmedHistory`. */
+/** Like `trimmedHistory`, but keeps the responses that a retry may still ask for. */
 export function trimmedHistoryOf(
   record: LinearizableRecord,
   bucket: HistorySettings,
   nowMicros: number,
 ): Uint8Array | undefined {
+  if (takenEntries(record, nowMicros).length > 0) return record.history;
   return record.history && trimmedHistory(holderOf(record), bucket, nowMicros);
 }
 

@@ -3,7 +3,8 @@
 import type { Dot } from '../../core/causality/clocks.ts';
 import { dotOfRevision, type LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import { stateBefore } from '../../core/linearizable/record-history.ts';
-import type { GetResponse } from '../../gen/kindred/v1/kv.ts';
+import { type Taken, takenResponse } from '../../core/linearizable/taken-values.ts';
+import { GetResponse } from '../../gen/kindred/v1/kv.ts';
 import type { KeyRequest } from '../../linearizable/core/key-request.ts';
 import type { KeyResult } from '../../linearizable/key-operation.ts';
 import type { NamedKey } from '../named-key.ts';
@@ -40,6 +41,14 @@ export class FoundState {
     );
   }
 
+  /** Returns what the record of a deletion must keep for a retry. Call this after `note`. */
+  taken(): Taken | undefined {
+    if (this.#previous === undefined || this.#key.bucket.history !== undefined) return undefined;
+    // The previous release can't read such a record, and a deletion must be able to free up a full disk.
+    if (this.#node.version?.isUpgraded === false || this.#node.diskGuard.isLow) return undefined;
+    return { response: GetResponse.encode(this.#previous).finish(), hasValue: this.existed === true };
+  }
+
   /** Returns `undefined` if the caller didn't ask for the state. Throws OperationError. */
   previous({
     isReplayed,
@@ -50,6 +59,8 @@ export class FoundState {
     const { previousStates, clusterTime } = this.#node;
     const remembered = previousStates?.recall(this.#key.recordKey, dotOfRevision(revision) as Dot, state);
     if (remembered !== undefined) return remembered;
+    const taken = state && takenResponse(state, revision, clusterTime.nowMicros());
+    if (taken !== undefined) return GetResponse.decode(taken);
     const before = state && stateBefore(state, revision, this.#key.bucket, clusterTime.nowMicros());
     return requirePrevious(before && this.#responseOf(before));
   }

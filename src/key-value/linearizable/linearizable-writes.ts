@@ -98,7 +98,8 @@ export async function deleteLinearizable(
     found.note(state, ...write);
     // An import deletes only absent keys, and a tombstone must keep showing that its value has expired.
     const expiredAt = node.isTransfer === true ? state.expiresAt : undefined;
-    return { value: undefined, expiresAt: expiredAt, recording };
+    const taken = found.taken();
+    return { value: undefined, expiresAt: expiredAt, recording: taken ? { ...recording, taken } : recording };
   };
   const operation = run.keyOperation(key, { ...choices, change });
   const result = await (node.lockQueues?.release(operation) ?? node.keyOperations.execute(operation));

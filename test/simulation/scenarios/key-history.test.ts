@@ -183,6 +183,16 @@ describe.for(['siblings', 'last-write-wins', 'linearizable'])('%s', (policy) => 
     ]);
   });
 
+  test('a restore keeps the entries of a key that holds a CRDT', async () => {
+    await start({ history: 9 });
+    await cluster.put('n1', 'k', 'a');
+    await cluster.delete('n1', 'k');
+    await cluster.anyNode.keyValue.update({ key: keyOf('k'), changes: increment() });
+    const saved = await exported('default');
+    for (const _attempt of [1, 2]) expect(await importInto('copy', saved)).toEqual([]);
+    expect([await values('copy:k'), (await historyOf('copy:k')).hasCrdt]).toEqual([['deleted', 'a'], true]);
+  });
+
   test('a deleted key counts toward the storage quota until it is purged', async () => {
     await start({ history: 9 });
     const quota = { bucket: 'default', storedBytes: 50_000 };

@@ -8,7 +8,7 @@ import { previousRelease, releaseCommits } from '../../../tools/releases.ts';
 import { add, atLeast, bank, put, withGeneratedId, withId } from '../../support/transaction-parts.ts';
 import { releasedProgram, thisRelease } from '../world/node-program.ts';
 import { addIdentities, as } from './harness/identities.ts';
-import { at, keyOf, names, ttl, valuesOf } from './harness/requests.ts';
+import { at, collect, keyOf, names, textOf, ttl, valuesOf } from './harness/requests.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
 const slow = { tags: 'slow' };
@@ -89,9 +89,10 @@ test('exactly one of several concurrent deletes gets the value, and its retry ge
 });
 
 test.for([undefined, 5])(
-  'a retry after the leader has died with history=%s never finds the key absent',
+  'a retry after the leader has died with history=%s gets the value',
   async (history) => {
     const cluster = await SimulatedCluster.start({ buckets: [{ ...bank, history }] });
+    await cluster.until(() => cluster.running.every(({ server }) => server.parts.version.isUpgraded));
     const leader = (await cluster.put('n1', 'bank:job', 'work')).report?.coordinator ?? '';
     const [other = '', slowest] = cluster.ids.filter((id) => id !== leader);
     // The deletion reaches only one follower, and the leader dies before it can respond.
@@ -110,11 +111,63 @@ test.for([undefined, 5])(
     await cluster.heal();
     await lost;
     expect(previousOf(await cluster.delete(other, 'bank:job', attempt(2, false)))).toEqual([]);
-    const retry = cluster.delete(other, 'bank:job', attempt(1, true));
-    if (history === undefined) await expect(retry).rejects.toThrow('the write was applied');
-    else expect(previousOf(await retry)).toEqual(['work']);
+    await cluster.put(other, 'bank:job', 'next');
+    expect(previousOf(await cluster.delete(other, 'bank:job', attempt(1, true)))).toEqual(['work']);
+    expect(await cluster.get(other, 'bank:job')).toEqual(['next']);
   },
 );
+
+test(
+  'a taken value survives a restart only for its retry, and a purge or time removes it',
+  slow,
+  async () => {
+    const settings = { anti_entropy: { rebuild_interval_ms: 60_000 } };
+    const cluster = await SimulatedCluster.start({ buckets: [bank], settings });
+    await cluster.until(() => cluster.running.every(({ server }) => server.parts.version.isUpgraded));
+    const keys = ['bank:aged', 'bank:purged', 'bank:hidden'];
+    const isOnDisk = (key: string) =>
+      cluster.nodes.some((node) => textOf(node.stored(key)).includes('secret'));
+    const take = async (key: string, id: number, retry: boolean) =>
+      previousOf(await cluster.delete('n1', key, attempt(id, retry)));
+    for (const key of keys) {
+      await cluster.put('n1', key, 'secret');
+      // The callers that come too late must not displace the value.
+      for (let id = 0; id < 60; id++) await take(key, id, false);
+      await cluster.put('n1', key, 'next');
+    }
+    await cluster.advance(130_000);
+    for (const id of cluster.ids) await cluster.restart(id);
+    for (const key of keys)
+      expect([await take(key, 0, true), await take(key, 59, true)]).toEqual([['secret'], []]);
+    await cluster.delete('n1', 'bank:purged', { purge: true });
+    await expect(take('bank:purged', 0, true)).rejects.toThrow('the write was applied');
+    await cluster.until(() => !isOnDisk('bank:purged'));
+    await cluster.anyNode.admin.updateBucket({ name: 'bank', settings: { history: '5' } });
+    await cluster.settled();
+    expect((await cluster.anyNode.history.getHistory({ key: keyOf('bank:hidden') })).entries).toHaveLength(1);
+    for (const { records } of await collect(cluster.anyNode.exports.export({ range: { bucket: 'bank' } })))
+      for (const { history } of records) expect(textOf(history)).not.toContain('secret');
+    await cluster.anyNode.admin.updateBucket({ name: 'bank', settings: { history: '' } });
+    await cluster.advance(600_000);
+    expect(isOnDisk('bank:aged')).toBe(false);
+  },
+);
+
+test('a delete that has read only one of two regions does not deny that the key existed', slow, async () => {
+  const buckets = [
+    { name: 'default', conflict_policy: 'last-write-wins', replication: 2, copies: { eu: 1, us: 1 } },
+  ];
+  const cluster = await SimulatedCluster.start({ regions: { eu: 1, us: 1 }, buckets });
+  const { context } = await cluster.delete('eu1', 'k', at('all'));
+  const missed = cluster.hold(({ to }) => to === 'eu1');
+  await cluster.put('us1', 'k', 'v', at('one'));
+  const deleted = cluster.delete('eu1', 'k', {
+    ...at('each-quorum'),
+    causality: { $case: 'context', value: context },
+  });
+  expect((await deleted).existed).not.toBe(false);
+  missed.release();
+});
 
 test('a transaction returns its new counts, and so does its retry', async () => {
   const cluster = await SimulatedCluster.start({ buckets: [bank] });
