@@ -119,10 +119,22 @@ function patternAdvice(command: Command, error: string): string {
   return command.name() === 'put' ? 'Put quotes around a KEY or VALUE that contains spaces.\n' : '';
 }
 
+/** Advice for options that users know from other stores or commands. */
+const otherOptions: ReadonlyMap<string, string> = new Map([
+  ['get --prefix', 'To read the keys under a prefix, use: kindred scan --prefix PREFIX --values'],
+  ['get --rev', 'To read an earlier version, use --at.'],
+  ['put --prev-kv', 'To print the previous value, use --return-previous.'],
+  ['delete --prev-kv', 'To print the previous value, use --return-previous.'],
+  [
+    'history --prefix',
+    'A history belongs to one key. To list the changed keys under a prefix, use: kindred revert --prefix PREFIX --to 1h --dry-run',
+  ],
+]);
+
 /** Returns advice for a KEY or VALUE that was mistaken for an option because it starts with a dash. */
 function dashAdvice(command: Command, error: string): string {
-  if (command.name() === 'get' && error.startsWith("error: unknown option '--prefix"))
-    return 'To read the keys under a prefix, use: kindred scan --prefix PREFIX --values\n';
+  const other = otherOptions.get(`${command.name()} ${/^error: unknown option '([\w-]+)/.exec(error)?.[1]}`);
+  if (other !== undefined) return `${other}\n`;
   const names = command.registeredArguments.map((argument) => argument.name().toUpperCase());
   if (!error.startsWith('error: unknown option') || names.length === 0 || error.includes('Did you mean'))
     return '';

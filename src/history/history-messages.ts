@@ -45,7 +45,7 @@ export const outcomeMessages: Readonly<Record<RangePlan['kind'] | 'failed', Reve
 };
 
 const cutReasons: Readonly<Record<Cut, string>> = {
-  none: 'the bucket has kept no history for longer',
+  none: 'the setting "history_ms" limits its age',
   count: 'the bucket\'s setting "history" limits the number of writes',
   age: 'earlier writes have aged out, or were never recorded',
   bytes: 'it is limited to about 1 MiB',

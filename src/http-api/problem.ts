@@ -142,7 +142,9 @@ export function problemOf(error: RpcError, method: string | undefined, mayBeRetr
     headers['Retry-After'] = String(Math.max(1, Math.ceil((retryAfterMs ?? 0) / 1000)));
   }
   if (httpStatus === 401) headers['WWW-Authenticate'] = 'Bearer realm="kindred"';
-  const scope = scopeOf(error);
+  // The errors of streams have no outcome, but an invalid request never starts.
+  const isInvalid = code === status.INVALID_ARGUMENT && !detail?.writeOutcome;
+  const scope = isInvalid ? 'request' : scopeOf(error);
   const outcome = scope === undefined || (mayBeRetry && scope === 'attempt') ? 'unknown' : 'not_applied';
   const document: ProblemDocument = {
     type: name === undefined ? 'about:blank' : `urn:kindred:error:${name.replaceAll('_', '-')}`,

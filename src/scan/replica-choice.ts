@@ -139,8 +139,9 @@ export class ReplicaChoice {
     const nobody = { kind: 'not-enough-replicas', required: 1, alive: 0 } as const;
     const lacking = lackingGroup(groups, this.#isUp);
     if (lacking === undefined) throw new OperationError(nobody);
+    // A scan of voters or an export has no weaker level to recommend.
     const advice =
-      this.#merge !== undefined || this.#lacking.size > 0
+      owners.areVoters === true || this.#merge !== undefined || this.#lacking.size > 0
         ? exportAdvice(lacking, this.#isLacking, this.#isUp)
         : undefined;
     throw notEnoughReplicas(lacking, countIn(lacking, this.#isUp), advice);

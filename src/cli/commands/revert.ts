@@ -127,8 +127,10 @@ async function revertKey(run: CommandRun<RevertFlags>, keyText: string): Promise
       run.note('an earlier attempt with this request ID made the revert, so nothing new was written');
     if (outcome === 'deleted')
       terminal.out(`${dryRun ? 'would delete' : 'deleted'} the key, because it had no value at that point\n`);
-    else if (outcome === 'unchanged' && !replayed)
+    else if (outcome === 'unchanged' && !replayed) {
       terminal.out('unchanged: the key already has that state\n');
+      run.note('To go further back, use --to. To revert the keys that start with this text, use --prefix.');
+    }
     for (const entry of outcome === 'restored' ? restored : []) {
       const [time] = entryCells(entry);
       terminal.out(`${dryRun ? 'would restore' : 'restored'} ${entryPreview(run, entry)} from ${time}\n`);
@@ -196,7 +198,8 @@ async function revertRange(run: CommandRun<RevertFlags>): Promise<number> {
     ...totals,
     resumeToken: resume(),
   });
-  const summary = (): string => `${report.totalsText} (as of ${times().to})`;
+  const summary = (): string =>
+    `${report.totalsText} (as of ${times().to})${done || dryRun ? '' : ', not counting the writes that were in flight'}`;
   run.whenUnknown = 'finish the revert with the command above, which is safe to repeat';
   run.whenNotApplied = 'the keys that were already reverted stay that way';
   const messages = resumedStream<RevertRangeResponse>(client, {
