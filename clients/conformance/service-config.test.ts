@@ -117,7 +117,7 @@ test('a config resends only reads, and writes that a node rejects if they are re
   const resent = (config: string) =>
     methodsWith(config, (entry) => 'retryPolicy' in entry || 'hedgingPolicy' in entry);
   expect(resent(reads).filter((method) => !/Get|List|Locate/.test(method))).toEqual([]);
-  const writes = ['BatchWrite', 'Delete', 'Put', 'Touch', 'Transact', 'Update'];
+  const writes = ['BatchWrite', 'Delete', 'Put', 'Revert', 'Touch', 'Transact', 'Update'];
   expect(resent(requestIds)).toEqual([...resent(reads), ...writes].sort());
 });
 

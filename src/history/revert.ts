@@ -49,6 +49,9 @@ export async function revert(
   if (to !== undefined) checkPoint(to, 'to');
   const seen = node.tokens.decode(request.context, recordKey, 'context');
   const requestId = requestIdOf(options?.requestId, 'options.request_id');
+  // A second revert would undo the first.
+  if (call.isRetry && requestId === undefined && !dryRun)
+    throw new OperationError({ kind: 'retried-without-id' });
   const readOptions = readOptionsOf(options, bucket);
   const how = fromClient(call, '');
   const own = fromThisNode(call.deadlineMs);
