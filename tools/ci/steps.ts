@@ -28,6 +28,7 @@ const campaigns = [
     { profile: 'users', gate: 7 },
     { profile: 'user-clocks', gate: 5 },
     { profile: 'foundings', gate: 12 },
+    { profile: 'history', gate: 6 },
   ].map(({ profile, gate }) => ({
     name: `seeds-${profile}`,
     flags: ['--profile', profile],
@@ -186,6 +187,13 @@ export const releaseSteps: readonly Step[] = [
     command: ['env', 'CONSOLE_BROWSER=firefox', ...npm('test:slow', '--maxWorkers=1', ...firefoxTests)],
     isVitest: true,
     needs: [...packages, 'firefox'],
+  },
+  {
+    name: 'conformance-long',
+    job: 'clients',
+    phase: 'alone',
+    command: npm('conformance', '--long', '--require-all'),
+    needs: clients,
   },
   ...compatibilitySteps(),
   // The seeds are fixed, so a commit always passes or always fails. They produce different histories whenever the code changes.
