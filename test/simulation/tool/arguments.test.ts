@@ -64,7 +64,7 @@ test.each([
   ['--seed 1 --keep A --bug x', '--keep: expected a name like late-write-taken-for-lost; found A'],
   [
     '--profile nothing',
-    '--profile: expected one of mixed, deletes, crash, pause, partition, wiped-disk, restored-disk, skew, slow-peers, long-absence, quiet, upgrade, updates, linearizable, watches, scans, exports, range-deletes, locks, restores, everything, grow, shrink, replace, churn, copies, addresses, clock-steps, slow-nodes, stubs, transactions, backups, regions, combinations, machines, users, user-clocks, foundings; found nothing',
+    '--profile: expected one of mixed, deletes, crash, pause, partition, wiped-disk, restored-disk, skew, slow-peers, long-absence, quiet, upgrade, updates, linearizable, watches, scans, exports, range-deletes, locks, restores, everything, grow, shrink, replace, churn, copies, addresses, clock-steps, slow-nodes, stubs, history, transactions, backups, regions, combinations, machines, users, user-clocks, foundings; found nothing',
   ],
   ['--plan x.json --profile crash', '--profile cannot be used with --plan'],
   [
