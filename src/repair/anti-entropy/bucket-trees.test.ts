@@ -136,6 +136,17 @@ test('a bucket that is created during a rebuild gets the records that the rebuil
   expect(layout.buckets.has('early')).toBe(true);
 });
 
+test.each([
+  ['an unknown format', Uint8Array.of(100, 0, 0, 0, 0, 0, 0)],
+  ['a truncated history', Uint8Array.of(9, 0)],
+  ['a truncated linearizable history', Uint8Array.of(5, 32)],
+])('a record with %s does not stop a rebuild', async (_, record) => {
+  const { node, layout } = await filledNode();
+  const { partition, recordKey } = placeIn('other');
+  await node.records.write(partition, recordKey, record, synced);
+  await expectTrue(await TreeNode.open(node.engine, { layout }));
+});
+
 test('deleting a bucket and creating it again never makes a tree incomplete', async () => {
   const { node, layout, others } = await filledNode();
   deleteBucket(node, layout, 'other');

@@ -4,6 +4,7 @@
  */
 
 import type { NodeContext } from '../../context/node-context.ts';
+import { MalformedError } from '../../core/binary.ts';
 import { encodeRecord } from '../../core/causality/record-codec.ts';
 import { type HistorySettings, trimmedHistory } from '../../core/history/history-limits.ts';
 import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
@@ -41,12 +42,22 @@ export class AgedHistories {
 
   /** Call this for each record that a rebuild reads. */
   reread(recordKey: Uint8Array, bytes: Uint8Array): void {
-    if (historyOfEncoded(bytes) === undefined || this.#waiting.length >= waitingMax) return;
-    const limits = this.#limitsOf(recordKey);
-    const record = decodeShownRecord(bytes);
-    if (limits === undefined || trimmedHistory(record, ...limits) === record.history) return;
+    if (this.#waiting.length >= waitingMax || !this.#hasAgedEntries(recordKey, bytes)) return;
     this.#waiting.push(new Uint8Array(recordKey));
     if (this.#running < concurrency) void this.#work();
+  }
+
+  #hasAgedEntries(recordKey: Uint8Array, bytes: Uint8Array): boolean {
+    try {
+      if (historyOfEncoded(bytes) === undefined) return false;
+      const limits = this.#limitsOf(recordKey);
+      const record = decodeShownRecord(bytes);
+      return limits !== undefined && trimmedHistory(record, ...limits) !== record.history;
+    } catch (error) {
+      // A read of the record reports the corruption. The rebuild must go on, because anti-entropy needs complete trees.
+      if (error instanceof MalformedError) return false;
+      throw error;
+    }
   }
 
   async #work(): Promise<void> {

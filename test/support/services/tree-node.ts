@@ -203,10 +203,13 @@ export class TreeNode {
     return leaves;
   }
 
-  /** Resolves once all trees are complete and no partition is being scanned. */
+  /** Resolves once all trees are complete and no partition is being scanned. Rejects if a failed rebuild has left a tree incomplete. */
   async rest(): Promise<void> {
     do {
       await new Promise((resolve) => setImmediate(resolve));
+      const { unbuilt, waiting } = this.trees.progress;
+      if (unbuilt > 0 && waiting === 0 && this.errors.length > 0)
+        throw new Error(`a rebuild failed: ${JSON.stringify(this.errors)}`);
     } while (this.trees.progress.unbuilt > 0 || this.trees.progress.waiting > 0);
   }
 }
