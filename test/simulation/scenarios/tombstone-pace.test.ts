@@ -1,6 +1,6 @@
 /** Tombstone collection keeps up with deletes, yields to other requests, and makes progress between frequent restarts. */
 
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { forEachConcurrently } from '../../../src/env/async.ts';
 import { MetricSamples } from '../../support/clusters/metric-samples.ts';
 import { names } from './harness/requests.ts';
@@ -77,9 +77,14 @@ test('collection takes a small share of the time while clients are active', asyn
   const keys = names(2_400);
   async function backlogMs(meanwhile: (cluster: SimulatedCluster) => Promise<unknown>): Promise<number> {
     const cluster = await clusterWith('linearizable');
+    // Hold the passes until every tombstone is due on every node. Otherwise, the time would include waits for exchanges.
+    const held = cluster.nodes.map(({ server }) =>
+      vi.spyOn(server.parts.collection, 'pass').mockResolvedValue(),
+    );
     await createTombstones(cluster, keys);
-    // The credit for the deletes expires while they wait out the grace period.
-    await cluster.advance(12_000);
+    // The credit for the deletes also expires in the meantime.
+    await cluster.advance(30_000);
+    for (const pass of held) pass.mockRestore();
     while (collectedBy(cluster) === 0) await meanwhile(cluster);
     const startMs = cluster.nowMs;
     while (collectedBy(cluster) < keys.length) await meanwhile(cluster);
