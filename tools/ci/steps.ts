@@ -188,9 +188,10 @@ export const releaseSteps: readonly Step[] = [
     isVitest: true,
     needs: [...packages, 'firefox'],
   },
+  // These cases have a time limit for a burst, so they depend on the machine's speed.
   {
     name: 'conformance-long',
-    job: 'clients',
+    job: 'benchmarks',
     phase: 'alone',
     command: npm('conformance', '--long', '--require-all'),
     needs: clients,
