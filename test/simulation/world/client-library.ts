@@ -51,6 +51,8 @@ export async function withSimulatedClients(
       clearTimeout: cancel,
       clearInterval: cancel,
       Date: new Proxy(Date, {
+        construct: (target, args) =>
+          Reflect.construct(target, args.length === 0 ? [clock.wallMicros() / 1_000] : args),
         get: (target, name) =>
           name === 'now' ? () => clock.wallMicros() / 1_000 : Reflect.get(target, name),
       }),
