@@ -46,6 +46,8 @@ export interface SimulationOptions {
   readonly trace?: Trace;
   /** Defaults to this checkout, or to a mix of releases in an `upgrade` plan. */
   readonly programOf?: ProgramOf;
+  /** True if `programOf` keeps a node on the previous release until the end. */
+  readonly keepsPreviousRelease?: boolean;
 }
 
 /** The virtual time in which the cluster must recover after the faults end. */
@@ -106,6 +108,7 @@ class Simulation {
   readonly #world: World;
   readonly #cluster: Cluster;
   readonly #upgrade: Upgrade | undefined;
+  readonly #keepsPreviousRelease: boolean;
   readonly #recorder: HistoryRecorder;
   readonly #clientOwner = new EventOwner('clients', 63);
   readonly #clientEnv: SimulatedEnv;
@@ -121,7 +124,9 @@ class Simulation {
   #watchCounts: SeedResult['counts']['watches'];
   #reached: readonly string[] = [];
 
-  constructor(plan: SeedPlan, { trace, programOf }: SimulationOptions, upgrade: Upgrade | undefined) {
+  constructor(plan: SeedPlan, options: SimulationOptions, upgrade: Upgrade | undefined) {
+    const { trace, programOf, keepsPreviousRelease = false } = options;
+    this.#keepsPreviousRelease = keepsPreviousRelease;
     this.#plan = plan;
     const scheduler = this.#scheduler;
     this.#world = {
@@ -526,7 +531,7 @@ class Simulation {
         bucket,
         key,
         ...observed,
-        upgradedMs: this.#upgrade?.completedMs,
+        upgradedMs: this.#keepsPreviousRelease ? Number.POSITIVE_INFINITY : this.#upgrade?.completedMs,
         // This key's writes aren't in the history, so only its convergence is checked.
         ...(key === expiringKey && { witnessed: [] }),
         attempts: isAnyNumber ? all.map((one) => ({ ...one, level: levelOfAnyNumber(one.level) })) : all,

@@ -47,6 +47,7 @@ test.each([
     const plan = planOf(2, profile);
     const machines = [...new Set(plan.nodes.map(machineOf))];
     const { violations, crash } = await runSeed(plan, {
+      keepsPreviousRelease: true,
       programOf(node, life) {
         // The first machine is never upgraded, so the others can always be rolled back.
         const index = machines.indexOf(machineOf(node));
