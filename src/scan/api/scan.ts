@@ -181,7 +181,7 @@ function foldersOf(
       'must be empty when listing groups; to list groups and folders together, use CONTENT_KEYS',
     );
   if (conflictsOnly === true)
-    throw invalid('delimiter', 'must be empty with conflicts_only, because only keys have siblings');
+    throw invalid('delimiter', 'cannot be combined with conflicts_only, because only keys have siblings');
   const { from } = recordRangeOf(bucket, {
     ...allKeys,
     group: range?.group,
