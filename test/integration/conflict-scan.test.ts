@@ -104,7 +104,10 @@ test('a token works only with the filter that it came from, and false equals uns
 });
 
 test('a scan that finds nothing sends a usable token before it ends', async () => {
-  const range = { prefix: Buffer.from('a/plain') };
+  // The values fill more than one page.
+  for (let index = 0; index < 8; index++)
+    await node(0).put({ key: keyOf(`large/${index}`), value: { data: Buffer.alloc(500_000) } });
+  const range = { prefix: Buffer.from('large/') };
   const [first] = await scan({ range });
   expect(first).toMatchObject({ rows: [], done: false });
   const rest = await scan({ range, resumeToken: first?.resumeToken ?? Buffer.of() });
