@@ -221,7 +221,7 @@ test('prints a rejection from the cluster without adding advice', async () => {
 });
 
 test('the exit code and the advice reflect an unknown outcome', async () => {
-  const reason = 'n2 and n3 did not answer';
+  const reason = 'n2 and n3 did not respond';
   administration.rejection = { kind: 'rejected', cause: 'unreachable', mayFollow: true, reason };
   const { code, err } = await run('abort');
   expect(code).toBe(3);

@@ -54,7 +54,7 @@ export class AgedHistories {
       const record = decodeShownRecord(bytes);
       return limits !== undefined && trimmedHistory(record, ...limits) !== record.history;
     } catch (error) {
-      // A read of the record reports the corruption. The rebuild must go on, because anti-entropy needs complete trees.
+      // A read of the record reports the corruption. The rebuild must continue, because anti-entropy needs complete trees.
       if (error instanceof MalformedError) return false;
       throw error;
     }
