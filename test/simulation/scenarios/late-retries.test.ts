@@ -133,9 +133,21 @@ test('retries keep working while a node is replaced, and if another one then fai
   await put('late');
   await evict();
   const change = cluster.change('n1', { replace: [{ oldId: 'n3', newId: 'n4' }] });
-  await cluster.during(change, 200, async () =>
-    expect(await put(`during-${writes++}`)).toMatchObject(applied),
-  );
+  await cluster.during(change, 200, async () => {
+    const id = `during-${writes++}`;
+    const { revision } = await put(id).then(
+      (response) => {
+        expect(response).toMatchObject(applied);
+        return response;
+      },
+      (error) => {
+        // A term ends when the acceptors change, so a write that is in flight at that moment has an unknown outcome.
+        expect(error.detail).toMatchObject({ reason: ErrorReason.ERROR_REASON_CONTENTION });
+        return put(id);
+      },
+    );
+    expect((await read()).revision).toBe(revision);
+  });
   await cluster.until(() => !cluster.node('n3').process.isRunning);
   await cluster.powerOff('n1');
   await evict();
