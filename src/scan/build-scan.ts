@@ -35,7 +35,7 @@ export function buildScans(
 ): ScanParts {
   const { env, layout, store } = node;
   const { partitions } = layout;
-  const throttle = node.background.throttle('scan');
+  const throttle = node.background.throttleWhileUsed('scan');
   const occupied = occupiedBlocks(store.records, node.trees);
   const pages = new PartitionPages({
     env,

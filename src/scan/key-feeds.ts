@@ -1,12 +1,10 @@
 /** Chooses the nodes that an ordered scan reads, and keeps a page of rows ready from each of them. */
 
-import { MalformedError } from '../core/binary.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import { type RecordRange, rangeAfter } from '../core/layout/key-range.ts';
 import { sleep } from '../env/async.ts';
 import type { ReadAmount } from './caller-queues.ts';
-import { addPartitions, type PartitionBits, readRows } from './core/key-rows.ts';
-import type { RowQueue } from './core/merged-rows.ts';
+import { addPartitions, type PartitionBits, RowQueue } from './core/key-rows.ts';
 import type { KeysClient, KeysResponse } from './key-page-calls.ts';
 import type { KeysRequest } from './key-pages.ts';
 import { pageReadMax, pageRecordsMax } from './partition-pages.ts';
@@ -35,10 +33,12 @@ export interface FedScan extends Pick<KeysRequest, 'withDeleted' | 'folders'> {
   readonly meter?: PageMeter | undefined;
 }
 
-interface Feed extends RowQueue {
+interface Feed {
   readonly node: NodeId;
   readonly partitions: PartitionBits;
   readonly nearest: PartitionBits;
+  /** Undefined before the first page. */
+  queue: RowQueue | undefined;
   /** The number of rows to ask for, or 0 before the first page. */
   rowsMax: number;
   ahead: Promise<Fetched> | undefined;
@@ -105,12 +105,13 @@ export class KeyFeeds {
         this.#plan = this.#choose(replicaSets);
       const plan = this.#plan;
       const empty = plan.feeds.filter(
-        ({ rows, at, through, rowsMax }) => at === rows.length && (through !== undefined || rowsMax === 0),
+        ({ queue }) => queue === undefined || (queue.head === undefined && queue.through !== undefined),
       );
       const outcomes = await Promise.all(empty.map((feed) => this.#refill(plan, feed, rest)));
       const isMet = ({ choice, owners, nodes }: ChosenSet): boolean => choice.isMetBy(owners, nodes);
       const hasFailed = ({ nodes }: ChosenSet): boolean => nodes.some((node) => this.#failures.has(node));
-      if (outcomes.every((outcome) => outcome === 'filled') && plan.chosen.every(isMet)) return plan.feeds;
+      if (outcomes.every((outcome) => outcome === 'filled') && plan.chosen.every(isMet))
+        return plan.feeds.map(({ queue }) => queue as RowQueue);
       this.#plan = undefined;
       const failed = (plan.chosen.find((set) => !isMet(set)) ?? plan.chosen.find(hasFailed)) as ChosenSet;
       if (attempt === attemptsMax) throw failed.choice.failure(failed.owners);
@@ -137,9 +138,7 @@ export class KeyFeeds {
           node,
           partitions: noPartitions(),
           nearest: noPartitions(),
-          rows: [],
-          at: 0,
-          through: undefined,
+          queue: undefined,
           rowsMax: 0,
           ahead: undefined,
         };
@@ -162,15 +161,7 @@ export class KeyFeeds {
     }
     const { rows, through, cost, states } = response.page;
     this.#scan.meter?.pageRead(cost);
-    try {
-      feed.rows = readRows(rows, range, through);
-    } catch (error) {
-      if (!(error instanceof MalformedError)) throw error;
-      this.#failures.add(node, 'lost');
-      return 'failed';
-    }
-    feed.at = 0;
-    feed.through = through;
+    feed.queue = new RowQueue(rows, range, through);
     for (const { partition, owners, choice, nodes } of plan.chosen)
       if (nodes.includes(node)) choice.noteState(owners, node, states.get(partition));
     if (through !== undefined && this.#readsAhead(feed)) {
@@ -194,7 +185,8 @@ export class KeyFeeds {
 
   async #fetch(plan: Plan, feed: Feed, rest: RecordRange): Promise<Fetched> {
     const { withDeleted, folders, meter, limit = pageRecordsMax } = this.#scan;
-    const { node, partitions, nearest, through } = feed;
+    const { node, partitions, nearest } = feed;
+    const through = feed.queue?.through;
     const range = through === undefined ? rest : rangeAfter(rest, through);
     const isFirst = feed.rowsMax === 0;
     feed.rowsMax = isFirst

@@ -6,6 +6,7 @@
 import { successorOf } from '../core/bytes.ts';
 import { endOfRange, orderOf, prefixEnd, type RecordRange, rangeAfter } from '../core/layout/key-range.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
+import { yieldToEventLoop } from '../env/async.ts';
 import {
   folderOf,
   isEmptyRange,
@@ -15,8 +16,8 @@ import {
   rangeAfterFolder,
   rangeAfterRow,
 } from './core/folders.ts';
-import type { KeyRow } from './core/key-rows.ts';
-import { completeThrough, type RowQueue, takeKey, verdictOf } from './core/merged-rows.ts';
+import type { KeyRow, RowQueue } from './core/key-rows.ts';
+import { completeThrough, takeKey, verdictOf } from './core/merged-rows.ts';
 import { type FedScan, KeyFeeds, type KeyFeedsDependencies } from './key-feeds.ts';
 import { type FoundKey, readsMax, recordsPerRead, rowKeyOf, type ScannedContent } from './partition-scan.ts';
 
@@ -50,6 +51,8 @@ interface Doubt {
 
 /** With more keys than this in a batch that only their records can decide, comparing the records is cheaper than reading the keys. */
 const unprovenMax = 8;
+/** Other work can run between batches, including the requests for the next pages. */
+const batchKeysMax = 512;
 
 /** Rejects with OperationError, or with an error from `read`. The batches that were already yielded remain valid. */
 export async function* scanInOrder<Read>(
@@ -69,6 +72,7 @@ export async function* scanInOrder<Read>(
       const isLast = scan.isDone && at === parts.length - 1;
       yield { found, after, isLast };
       if (isLast) return;
+      if (found.length === batchKeysMax) await yieldToEventLoop(dependencies.env.timers);
     }
   }
   yield { found: [], after, isLast: true };
@@ -120,6 +124,7 @@ class OrderedScan<Read> {
       if (verdict === 'unproven' && ++unproven > unprovenMax && this.#feeds.compareRecords()) return [];
       const folder = folderOf(folders, recordKey);
       listed = folder;
+      if (found.length === batchKeysMax - 1) through = recordKey;
       if (verdict === 'live' || verdict === 'dead') {
         found.push({ kind: 'held', recordKey, record: recordIn(rows), folder });
         continue;
@@ -142,8 +147,7 @@ class OrderedScan<Read> {
   #skipFolder(queues: readonly RowQueue[], folder: Uint8Array): void {
     this.#rest = rangeAfterFolder(this.#rest, folder);
     for (const queue of queues)
-      while (queue.at < queue.rows.length && isInFolder(folder, (queue.rows[queue.at] as KeyRow).recordKey))
-        queue.at++;
+      while (queue.head !== undefined && isInFolder(folder, queue.head.recordKey)) queue.advance();
   }
 
   async #resolveAll(

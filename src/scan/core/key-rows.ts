@@ -31,31 +31,46 @@ export function writeRow(sink: ByteSink, { recordKey, partition, state, proof, r
   if (record !== undefined) sink.raw(record);
 }
 
-/**
- * Unpacks the rows of a page, as views of `packed`. Throws MalformedError, also if the keys aren't sorted and within `range` up to
- * `through`, because the scan couldn't safely resume after them.
- */
-export function readRows(packed: Uint8Array, range: RecordRange, through: Uint8Array | undefined): KeyRow[] {
-  const rows: KeyRow[] = [];
-  const order = orderOf(range);
-  let last: Uint8Array | undefined;
-  // A view of a Buffer takes several times as long to create.
-  const reader = new ByteReader(new Uint8Array(packed.buffer, packed.byteOffset, packed.length));
-  while (reader.remaining > 0) {
+/** Unpacks the rows of a page one at a time, as views of `packed`. A whole page of objects would survive garbage collections. */
+export class RowQueue {
+  /** The next row, or `undefined` at the end of the page. */
+  head: KeyRow | undefined;
+  /** The last key that the node has examined, or `undefined` if it has reached the end of the range. */
+  readonly through: Uint8Array | undefined;
+  readonly #reader: ByteReader;
+  readonly #range: RecordRange;
+
+  /** Throws like `advance`. */
+  constructor(packed: Uint8Array, range: RecordRange, through: Uint8Array | undefined) {
+    // A view of a Buffer takes several times as long to create.
+    this.#reader = new ByteReader(new Uint8Array(packed.buffer, packed.byteOffset, packed.length));
+    this.#range = range;
+    this.through = through;
+    this.advance();
+    if ([this.head?.recordKey, through].some((key) => key !== undefined && !isInRange(range, key)))
+      throw new MalformedError('keys are outside the page');
+  }
+
+  /** Throws MalformedError, also if the keys aren't sorted and within the page, because the scan couldn't safely resume after them. */
+  advance(): void {
+    const reader = this.#reader;
+    const last = this.head?.recordKey;
+    this.head = undefined;
+    if (reader.remaining === 0) return;
     const state = states[reader.u8()];
     const partition = reader.varint() as PartitionId;
     const proof = reader.varint();
     const recordKey = reader.view(reader.varint());
     const length = reader.varint();
+    const record = length === 0 ? undefined : reader.view(length);
+    const order = orderOf(this.#range);
     if (state === undefined) throw new MalformedError('unknown state of a key');
     if (last !== undefined && order(last, recordKey) >= 0) throw new MalformedError('keys are out of order');
-    rows.push({ recordKey, partition, state, proof, record: length === 0 ? undefined : reader.view(length) });
-    last = recordKey;
+    const isLast = reader.remaining === 0;
+    if (isLast && (!isInRange(this.#range, recordKey) || order(recordKey, this.through ?? recordKey) > 0))
+      throw new MalformedError('keys are outside the page');
+    this.head = { recordKey, partition, state, proof, record };
   }
-  const isInside = [rows[0]?.recordKey, last, through].every((key) => !key || isInRange(range, key));
-  if (!isInside || (last && through && order(last, through) > 0))
-    throw new MalformedError('keys are outside the page');
-  return rows;
 }
 
 /** A set of partitions, with one bit each, starting with the lowest bit of the first byte. */

@@ -4,18 +4,9 @@
  */
 
 import type { compareBytes } from '../../core/bytes.ts';
-import type { KeyRow } from './key-rows.ts';
+import type { KeyRow, RowQueue } from './key-rows.ts';
 
 type Order = typeof compareBytes;
-
-/** The rest of one node's page. */
-export interface RowQueue {
-  rows: readonly KeyRow[];
-  /** The index of the next row. */
-  at: number;
-  /** The last key that the node has examined, or `undefined` if it has reached the end of the range. */
-  through: Uint8Array | undefined;
-}
 
 /** Returns the key up to which every queue is complete, or `undefined` if all of them reach the end of the range. */
 export function completeThrough(queues: readonly RowQueue[], order: Order): Uint8Array | undefined {
@@ -32,18 +23,23 @@ export function takeKey(
   through: Uint8Array | undefined,
 ): KeyRow[] {
   let key = through;
-  let holders: RowQueue[] = [];
-  for (const queue of queues) {
-    const row = queue.rows[queue.at];
-    if (row === undefined) continue;
-    const difference = key === undefined ? -1 : order(row.recordKey, key);
-    if (difference === 0) holders.push(queue);
+  let rows: KeyRow[] = [];
+  for (const { head } of queues) {
+    if (head === undefined) continue;
+    const difference = key === undefined ? -1 : order(head.recordKey, key);
+    if (difference === 0) rows.push(head);
     else if (difference < 0) {
-      key = row.recordKey;
-      holders = [queue];
+      key = head.recordKey;
+      rows = [head];
     }
   }
-  return holders.map((queue) => queue.rows[queue.at++] as KeyRow);
+  let taken = 0;
+  for (const queue of queues) {
+    if (taken === rows.length || queue.head !== rows[taken]) continue;
+    queue.advance();
+    taken++;
+  }
+  return rows;
 }
 
 /**
