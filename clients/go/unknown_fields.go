@@ -153,7 +153,11 @@ func (m *merger) mergeObjects(stored, base, result map[string]any, path string) 
 		before, isKnown := base[own]
 		if after, isSet := result[own]; isSet {
 			delete(merged, own)
-			if merged[name] = after; isKnown {
+			_, isObject := value.(map[string]any)
+			if isObject && !isKnown {
+				before = map[string]any{} // T omits the object while its known fields are zero.
+			}
+			if merged[name] = after; isKnown || isObject {
 				merged[name] = m.merge(value, before, after, path+"."+name)
 			}
 		} else if _, isRestored := result[name]; !isKnown && !isRestored && m.keeps(name) {

@@ -22,6 +22,7 @@ func (s *shade) UnmarshalText(text []byte) error {
 type basket struct {
 	Items  []struct{ Name string } `json:",omitempty"`
 	Shades []shade                 `json:",omitempty"`
+	Box    struct{ Size int }      `json:",omitzero"`
 }
 
 func TestUpdateKeepsUnknownContentOrFails(t *testing.T) {
@@ -33,6 +34,7 @@ func TestUpdateKeepsUnknownContentOrFails(t *testing.T) {
 		{items(tea, milk), named("milk"), items(milk)},
 		{items(tea, bigTea), named("coffee", "tea"), items(`{"Name":"coffee","size":1}`, bigTea)},
 		{`{"Shades":["pink"]}`, `{"Shades":["other","red"]}`, `{"Shades":["pink","red"]}`},
+		{`{"Box":{"color":"red"}}`, `{"Box":{"Size":5}}`, `{"Box":{"Size":5,"color":"red"}}`},
 		{named("tea"), named("coffee", "jam"), named("coffee", "jam")},
 		{items(tea), named("coffee", "jam"), ""},
 		{items(tea, milk), named("milk", "jam"), ""},

@@ -55,6 +55,17 @@ TEA, BIG_TEA, MILK = (
 )
 
 
+def test_keeps_the_unknown_fields_of_an_object_that_the_codec_omits_while_it_is_empty() -> None:
+    def encode_limit(limit: int) -> bytes:
+        return json.dumps({"options": {"limit": limit}} if limit else {}).encode()
+
+    def decode_limit(data: bytes) -> Any:
+        return json.loads(data).get("options", {}).get("limit", 0)
+
+    kept = keep_unknown(encode_limit(5), [b'{"options":{"color":"red"}}'], decode_limit, encode_limit)
+    assert json.loads(kept) == {"options": {"limit": 5, "color": "red"}}
+
+
 def rename(order: Order) -> None:
     order.items[0].name = "coffee"
 

@@ -90,8 +90,9 @@ class _Merge:
     def _objects(self, stored: Any, base: Any, result: Any, path: str) -> dict[str, Any]:
         merged = dict(result)
         for name, value in stored.items():
-            if name in base and name in result:
-                merged[name] = self.values(value, base[name], result[name], f"{path}.{name}")
+            if name in result and (name in base or isinstance(value, dict)):
+                # A codec may omit an object while its known fields have their defaults.
+                merged[name] = self.values(value, base.get(name, {}), result[name], f"{path}.{name}")
             elif name not in base and name not in result and (self._only is None or name in self._only):
                 self.restored.add(name)
                 merged[name] = value
