@@ -724,6 +724,16 @@ test.for(['siblings', 'linearizable'])(
   },
 );
 
+test('the deletion of a CRDT promises no undo, even in a bucket with a history', async () => {
+  const buckets = createClient(ClusterServiceDefinition, node.channel);
+  await buckets.createBucket({ name: 'tallies', settings: { history: '10' } });
+  await write(url('visits', 'tallies'), '{"count":1}', { method: 'PATCH' });
+  await open({ bucket: 'tallies', key: 'visits' });
+  await button('Delete').click();
+  expect(await page.getByRole('dialog').textContent()).toContain("You can't undo this.");
+  await submit('Cancel');
+});
+
 test('the bucket dialog explains its limits in its own terms', async () => {
   await page.goto(`${origin}/console/cluster`);
   await button('Create a bucket').click();

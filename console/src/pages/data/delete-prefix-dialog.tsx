@@ -61,7 +61,7 @@ export function DeletePrefixDialog({ scope, onStarted, onClose }: ConfirmationPr
         {group === '' && ' Keys in groups are not affected.'}{' '}
         {hasHistory ? (
           <>
-            To undo it, run <code>{program} revert --prefix</code>.
+            To undo it, run <code>{program} revert --prefix</code>, which restores everything but CRDTs.
           </>
         ) : (
           "You can't undo a deletion."

@@ -101,6 +101,8 @@ export function DeleteDialog({ target, ...events }: KeyDialogProps): ReactElemen
   const { address, bucket, seen } = target;
   const { length } = seen.versions;
   const hasHistory = bucket.history !== undefined;
+  // The history doesn't record CRDTs.
+  const isRecorded = hasHistory && seen.versions.every(({ body }) => body.case !== 'merged');
   // Only its history is left of a key without a value.
   const [purge, setPurge] = useState(length === 0);
   return (
@@ -115,7 +117,7 @@ export function DeleteDialog({ target, ...events }: KeyDialogProps): ReactElemen
       <p>
         This deletes <code>{keyText(address.key)}</code>
         {length > 1 && ` and its ${length} siblings`} from the bucket {bucket.name}.{' '}
-        {hasHistory && !purge ? "You can restore it from the key's history." : "You can't undo this."}
+        {isRecorded && !purge ? "You can restore it from the key's history." : "You can't undo this."}
       </p>
       {hasHistory && (
         <label className="row">
