@@ -31,7 +31,7 @@ type Mirror[T any] struct {
 	bucket *Bucket[T]
 	// ctx is canceled with the reason why the mirror has ended.
 	ctx    context.Context
-	end    context.CancelCauseFunc
+	cancel context.CancelCauseFunc
 	loaded func()
 
 	// stepping orders the steps and their listeners, and guards the next two fields.
@@ -41,7 +41,7 @@ type Mirror[T any] struct {
 	// declined holds the states that are older than the mirror's.
 	declined map[string]declinedState
 
-	// Changing the remaining fields requires mu. Changing entries or staleSince also requires stepping.
+	// Changing the remaining fields requires mu. Changing entries also requires stepping.
 	mu      sync.RWMutex
 	entries map[string]*mirrorEntry[T]
 	// order holds the sorted keys, or is nil if they have changed.
@@ -100,7 +100,7 @@ func newMirror[T any](b *Bucket[T], loaded func()) *Mirror[T] {
 		bucket: b, loaded: loaded,
 		loading: keyStates{}, declined: map[string]declinedState{}, entries: map[string]*mirrorEntry[T]{},
 	}
-	m.ctx, m.end = context.WithCancelCause(context.Background())
+	m.ctx, m.cancel = context.WithCancelCause(context.Background())
 	return m
 }
 
@@ -145,7 +145,7 @@ func (m *Mirror[T]) OnChange(listener func(changes []MirrorChange[T])) (remove f
 	}
 }
 
-// StaleSince returns when the mirror noticed a disconnection or a gap, or the zero time while it is in sync.
+// StaleSince returns when the mirror noticed a disconnection or a gap, or when it ended. It is zero while it is in sync.
 func (m *Mirror[T]) StaleSince() time.Time {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -157,6 +157,19 @@ func (m *Mirror[T]) Err() error { return context.Cause(m.ctx) }
 
 // Close ends the mirror's watch. Reads then fail with [ErrClosed].
 func (m *Mirror[T]) Close() { m.end(fmt.Errorf("%w mirror", ErrClosed)) }
+
+func (m *Mirror[T]) end(cause error) {
+	m.cancel(cause)
+	m.markStale()
+}
+
+func (m *Mirror[T]) markStale() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.staleSince.IsZero() {
+		m.staleSince = time.Now()
+	}
+}
 
 // follow runs the watch until it fails or the mirror is closed.
 func (m *Mirror[T]) follow(prefix string) error {
@@ -202,11 +215,7 @@ func (m *Mirror[T]) interrupt(reload bool) bool {
 	if reload = reload || m.loading != nil; reload {
 		m.loading = keyStates{}
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.staleSince.IsZero() {
-		m.staleSince = time.Now()
-	}
+	m.markStale()
 	return reload
 }
 
@@ -246,7 +255,7 @@ func (m *Mirror[T]) apply(message *kindredv1.WatchResponse, now time.Time) {
 		m.declined[key] = declinedState{state, declined.acceptAt}
 		return true
 	})
-	m.step(states, true)
+	m.step(states, !message.GetCatchingUp())
 	m.loaded()
 }
 
@@ -255,13 +264,13 @@ func (m *Mirror[T]) check(now time.Time) {
 	m.stepping.Lock()
 	defer m.stepping.Unlock()
 	states := keyStates{}
-	if m.staleSince.IsZero() {
+	if staleSince := m.StaleSince(); staleSince.IsZero() {
 		for key, declined := range m.declined {
-			if !now.Before(declined.acceptAt) {
+			if !now.Before(declined.acceptAt) || hasExpired(m.entries[key].state, now) {
 				states[key] = declined.state
 			}
 		}
-	} else if now.Sub(m.staleSince) >= mirrorExpiresAfter {
+	} else if now.Sub(staleSince) >= mirrorExpiresAfter {
 		for key, entry := range m.entries {
 			if hasExpired(entry.state, now) {
 				states[key] = nil
@@ -301,7 +310,7 @@ func (m *Mirror[T]) step(states keyStates, isInSync bool) {
 			delete(m.entries, key)
 		}
 	}
-	if isInSync {
+	if isInSync && m.Err() == nil {
 		m.staleSince = time.Time{}
 	}
 	listeners := slices.Clone(m.listeners)

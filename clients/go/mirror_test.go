@@ -69,6 +69,24 @@ func TestMirrorAcceptsAnOlderValueOnlyAfterAMinute(t *testing.T) {
 	expect("[{a 4} {b 6}]", "[[{b 6 true <nil>}] [{a 4 true <nil>}]]")
 }
 
+func TestMirrorGivesUpANewerValueWhenItExpires(t *testing.T) {
+	m, expect := loadedMirror(t, map[string]int64{"brief": 5})
+	older := mirrorMessage(true, true, map[string]int64{"brief": 3})
+	older.Changes[0].State.Versions[0].ExpireTime = nil
+	m.apply(older, time.Now())
+	m.check(time.Now())
+	expect("[{brief 3}]", "[[{brief 3 true <nil>}]]")
+}
+
+func TestMirrorIsStaleOnceItHasEnded(t *testing.T) {
+	m, _ := loadedMirror(t, nil)
+	m.Close()
+	m.apply(mirrorMessage(false, false, nil), time.Now())
+	if m.StaleSince().IsZero() {
+		t.Error("a closed mirror claims to be in sync")
+	}
+}
+
 func TestMirrorExpiresKeysOnlyAfterFiveStaleSeconds(t *testing.T) {
 	m, expect := loadedMirror(t, map[string]int64{"brief": 1, "lasting": 1})
 	m.check(time.Now().Add(time.Hour))
@@ -77,4 +95,15 @@ func TestMirrorExpiresKeysOnlyAfterFiveStaleSeconds(t *testing.T) {
 	expect("[{brief 1} {lasting 1}]", "[]")
 	m.check(m.StaleSince().Add(5 * time.Second))
 	expect("[{lasting 1}]", "[[{brief 0 false <nil>}]]")
+}
+
+func TestMirrorStaysStaleWhileItsWatchIsCatchingUp(t *testing.T) {
+	m, _ := loadedMirror(t, nil)
+	m.interrupt(false)
+	for _, catchingUp := range []bool{true, false} {
+		m.apply(&kindredv1.WatchResponse{CatchingUp: &catchingUp}, time.Now())
+		if m.StaleSince().IsZero() == catchingUp {
+			t.Errorf("catching up: %v; stale since %v", catchingUp, m.StaleSince())
+		}
+	}
 }

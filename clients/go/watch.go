@@ -77,7 +77,7 @@ type WatchEvent interface{ isWatchEvent() }
 type KeyChange struct {
 	Key   string
 	State GetResult
-	// Replayed is true if the watch has switched to another replica, so you may have seen this state or a concurrent one.
+	// Replayed is true if the watch has switched to another replica, so you may have seen this state.
 	Replayed bool
 	// Group is the key's group, or "" if it has none.
 	Group string

@@ -35,6 +35,8 @@ export interface RunningWatch extends NameRange {
   readonly isKey: boolean;
   readonly isCurrentWanted: boolean;
   readonly strength: Strength | undefined;
+  /** See `WatchResponse.catching_up`. */
+  isCatchingUp: boolean;
   /** Returns true if the watch should move away from this replica. */
   isAvoided(node: NodeId): boolean;
   /** Called once, when a replica has to be replaced or the watcher has closed. */
@@ -65,6 +67,8 @@ export class WatchRound implements FollowingRound, PolledWatch {
   #ahead: readonly LogPlace[];
   #isOver = false;
   #hasBegun = false;
+  /** The number of replicas whose missed changes have been sent. */
+  #resumed = 0;
   /** True once the client has been notified that all replicas are synced. */
   #isSynced: boolean;
   /** The last queued message, until it has been delivered. Only one message is sent at a time. */
@@ -136,7 +140,7 @@ export class WatchRound implements FollowingRound, PolledWatch {
       if (isNew) await Promise.all(this.#replicas.map((replica) => this.#begin(replica)));
       await this.#notify(() => {
         this.#hasBegun = true;
-        return this.#message({ isGap });
+        return this.#message({ isFirst: true, isGap });
       });
       // The client may have disconnected while the first message was being sent.
       if (this.#isOver) return;
@@ -195,9 +199,20 @@ export class WatchRound implements FollowingRound, PolledWatch {
 
   /** Starts to follow a replica, and returns the tasks that bring the client up to date. */
   #catchUpWith(replica: FollowedReplica): Promise<void>[] {
-    if (replica.isSettled) return [this.#follow(replica)];
+    if (replica.isSettled) return [this.watch.isCatchingUp ? this.#resume(replica) : this.#follow(replica)];
     if (this.watch.isCurrentWanted) return [this.#listAndFollow(replica)];
     return [this.#settle(replica, false).then(() => this.#settled(replica)), this.#follow(replica)];
+  }
+
+  /** Sends the changes that the client has missed. The first read also reveals whether the replica still has its log. */
+  async #resume(replica: FollowedReplica): Promise<void> {
+    if (await this.#readOn(replica)) await this.#catchUp(replica, replica.logEnd, 1);
+    if (++this.#resumed === this.#replicas.length)
+      await this.#notify(() => {
+        this.watch.isCatchingUp = false;
+        return this.#message({});
+      });
+    await this.#follow(replica);
   }
 
   async #listAndFollow(replica: FollowedReplica): Promise<void> {
@@ -305,6 +320,7 @@ export class WatchRound implements FollowingRound, PolledWatch {
     if (!this.#replicas.every(({ isSettled }) => isSettled)) return;
     await this.#notify(() => {
       this.#isSynced = true;
+      this.watch.isCatchingUp = false;
       return this.#message({ isSynced: true });
     });
   }
@@ -342,11 +358,14 @@ export class WatchRound implements FollowingRound, PolledWatch {
     }
   }
 
-  #message(what: Partial<Pick<WatchMessage, 'entries' | 'isListed' | 'isGap' | 'isSynced'>>): WatchMessage {
+  #message(
+    what: Partial<Pick<WatchMessage, 'entries' | 'isListed' | 'isFirst' | 'isGap' | 'isSynced'>>,
+  ): WatchMessage {
     const { point } = this;
     return {
       entries: what.entries ?? [],
       isListed: what.isListed === true,
+      isFirst: what.isFirst === true,
       isGap: what.isGap === true,
       isSynced: what.isSynced === true,
       isReplayed: point.ahead.length > 0,

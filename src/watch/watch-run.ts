@@ -44,6 +44,7 @@ export class WatchRun implements RunningWatch, QueuedStart, NameRange {
   readonly from: string;
   readonly to: string;
   readonly isKey: boolean;
+  isCatchingUp: boolean;
   #round: WatchRound | undefined;
   /** Where the next `WatchRound` begins. Undefined during a `WatchRound`. */
   #point: ResumePoint | undefined;
@@ -59,6 +60,7 @@ export class WatchRun implements RunningWatch, QueuedStart, NameRange {
     ({ from: this.from, to: this.to } = nameRangeOf(keys, nameOf));
     this.isKey = keys.kind === 'key';
     this.#point = resume;
+    this.isCatchingUp = isCurrentWanted && resume !== undefined;
   }
 
   get connection(): object | undefined {

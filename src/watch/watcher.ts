@@ -11,6 +11,8 @@ export interface WatchMessage {
   readonly entries: readonly RangeEntry[];
   /** True if the entries come from a listing of existing records. In that case, tombstones are not reported as changes. */
   readonly isListed: boolean;
+  /** True for the first message after the watch has chosen its replicas. It has no entries. */
+  readonly isFirst: boolean;
   /** See `KeyChange.replayed`. */
   readonly isReplayed: boolean;
   /** True if the watch may have missed changes before this message. */

@@ -41,8 +41,6 @@ export class WatchedKeys {
   readonly violations: Violation[] = [];
   readonly #watcher: string;
   readonly #latestMicros: () => number;
-  /** The context of each key's last event. */
-  readonly #lastContexts = new Map<string, SeenContext>();
   /** The violations of causal order. */
   readonly #backwards = new Set<Violation>();
   /** The versions that returned in a causally newer state, by the violation that reports them. */
@@ -94,14 +92,11 @@ export class WatchedKeys {
     );
   }
 
-  /** Records a state from a watch event. If `isReplayed`, it may be concurrent with earlier states, but not older. */
-  told(key: KeyName, state: ToldState, atMs: number, isReplayed = false): void {
+  /** Records a state from a watch event. */
+  told(key: KeyName, state: ToldState, atMs: number): void {
     const before = this.#reported.get(pathOf(key));
     const latestMicros = this.#latestMicros();
-    const last = this.#lastContexts.get(pathOf(key));
-    this.#lastContexts.set(pathOf(key), state.context);
-    const isOlder = last !== undefined && includes(last, state.context) && !includes(state.context, last);
-    const problem = before && (isOlder || !isReplayed) ? wentBack(before, state, latestMicros) : undefined;
+    const problem = before && wentBack(before, state, latestMicros);
     if (before !== undefined && problem !== undefined) {
       const violation = this.#violate(key, `${this.#watcher} received an older state: ${problem}`, atMs);
       this.#backwards.add(violation);
@@ -113,7 +108,7 @@ export class WatchedKeys {
       )
         this.#returned.set(violation, back);
     }
-    this.#reported.set(pathOf(key), isReplayed && before !== undefined ? joined(before, state) : state);
+    this.#reported.set(pathOf(key), state);
     this.read(key, state);
   }
 

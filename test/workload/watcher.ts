@@ -222,7 +222,7 @@ export class Watcher {
       this.gaps++;
       this.#resetHistory();
     }
-    for (const { key: wireKey, state, replayed } of changes) {
+    for (const { key: wireKey, state } of changes) {
       const key = {
         bucket: this.#options.bucket,
         key: wireKey === undefined ? '' : textOfKey(wireKey),
@@ -231,7 +231,7 @@ export class Watcher {
       if (state === undefined || !this.#keys.has(key.key)) continue;
       this.changes++;
       const told = this.#toldState(key, state);
-      this.watched.told(key, told, nowMs, replayed);
+      this.watched.told(key, told, nowMs);
       this.#times?.told(key.key, told, nowMs);
     }
     if (synced) this.watched.synced(this.#options.bucket, nowMs);

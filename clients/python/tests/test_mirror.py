@@ -49,6 +49,14 @@ def test_serves_the_old_copy_until_a_reload_has_synced() -> None:
     assert steps == [[("b", None), ("c", "2")]]
 
 
+def test_stays_stale_while_its_watch_is_catching_up() -> None:
+    mirror, _ = loaded()
+    mirror._interrupt(reload=False)
+    for catching_up in (True, False):
+        mirror._apply(watch_pb2.WatchResponse(catching_up=catching_up), NOW)
+        assert bool(mirror.stale_since) == catching_up
+
+
 def test_accepts_an_older_value_only_after_a_minute() -> None:
     mirror, steps = loaded(a=5, b=5)
     mirror._apply(message(gap=True, synced=True, a=3, b=3), NOW)
@@ -57,6 +65,32 @@ def test_accepts_an_older_value_only_after_a_minute() -> None:
     assert steps == [[("b", "6")]]
     mirror._tick(NOW + timedelta(seconds=60))
     assert mirror.entries() == [("a", "4"), ("b", "6")]
+
+
+def test_gives_up_a_newer_value_when_it_expires() -> None:
+    mirror, _ = loaded(brief=5)
+    older = message(gap=True, synced=True, brief=3)
+    older.changes[0].state.versions[0].ClearField("expire_time")
+    mirror._apply(older, NOW)
+    mirror._tick(NOW + timedelta(seconds=1))
+    assert mirror.get("brief") == "3"
+
+
+def test_is_stale_once_it_has_ended() -> None:
+    mirror, _ = loaded(a=1)
+    mirror._end()
+    mirror._apply(message(a=2), NOW)
+    assert mirror.stale_since is not None
+
+
+def test_rejects_listeners_that_nothing_would_await() -> None:
+    async def listener(_: object) -> None:
+        pass
+
+    with pytest.raises(TypeError, match="async"):
+        loaded()[0].on_change(listener)
+    with pytest.raises(TypeError, match="async"):
+        Client("a:1").watch("b", on_connection_change=listener)
 
 
 def test_expires_keys_only_after_five_stale_seconds() -> None:

@@ -186,15 +186,15 @@ impl<T: Send + Sync + 'static> Follower<T> {
         messages
     }
 
-    fn apply(&mut self, message: WatchResponse) {
-        let states = message.changes.into_iter().map(|change| {
+    fn apply(&mut self, mut message: WatchResponse) {
+        let states = take(&mut message.changes).into_iter().map(|change| {
             let entry = Entry::of(change.key, change.state);
             (entry.key.clone(), Held::of(&self.bucket, entry))
         });
         // Decode the values before taking the lock that readers need.
         let states = states.collect();
         self.shared
-            .step(|copy| copy.apply(message.gap, states, message.synced, Instant::now()));
+            .step(|copy| copy.apply(&message, states, Instant::now()));
         if let Some(loaded) = self.loaded.take_if(|_| message.synced) {
             // The caller may have stopped waiting.
             let _ = loaded.send(());

@@ -111,15 +111,14 @@ impl<T> LocalCopy<T> {
         self.loading = Some(BTreeMap::new());
     }
 
-    /// Applies one message, and returns the changes that readers can see.
+    /// Applies one message with its decoded states, and returns the changes that readers can see.
     pub(crate) fn apply(
         &mut self,
-        is_gap: bool,
+        message: &proto::WatchResponse,
         states: Vec<(Bytes, Option<Held<T>>)>,
-        is_synced: bool,
         now: Instant,
     ) -> Vec<MirrorChange<T>> {
-        if is_gap {
+        if message.gap {
             self.reload();
         }
         let mut changes = Vec::new();
@@ -133,7 +132,7 @@ impl<T> LocalCopy<T> {
                 (None, state) => changes.extend(self.set(key, state)),
             }
         }
-        if let Some(loaded) = self.loading.take_if(|_| is_synced) {
+        if let Some(loaded) = self.loading.take_if(|_| message.synced) {
             let gone = self.keys.keys().filter(|key| !loaded.contains_key(*key));
             for key in gone.cloned().collect::<Vec<_>>() {
                 changes.extend(self.set(key, None));
@@ -143,7 +142,7 @@ impl<T> LocalCopy<T> {
             }
             changes.sort_by(|a, b| a.key.cmp(&b.key));
         }
-        if self.loading.is_none() {
+        if self.loading.is_none() && !message.catching_up() {
             self.stale_since = None;
         }
         changes
@@ -217,6 +216,14 @@ mod tests {
         (key.into(), Some(held))
     }
 
+    fn message(gap: bool, synced: bool) -> proto::WatchResponse {
+        proto::WatchResponse {
+            gap,
+            synced,
+            ..Default::default()
+        }
+    }
+
     fn values(copy: &LocalCopy<u64>) -> Vec<u64> {
         copy.entries().iter().map(|(_, value)| **value).collect()
     }
@@ -225,18 +232,21 @@ mod tests {
     fn serves_the_old_copy_until_a_reload_ends() {
         let (mut copy, now) = (LocalCopy::new(), Instant::now());
         copy.apply(
-            false,
+            &message(false, true),
             vec![state("a", 1), state("b", 2), state("c", 3)],
-            true,
             now,
         );
         assert!(
-            copy.apply(true, vec![state("c", 4), state("a", 1)], false, now)
-                .is_empty()
+            copy.apply(
+                &message(true, false),
+                vec![state("c", 4), state("a", 1)],
+                now
+            )
+            .is_empty()
         );
         assert_eq!(values(&copy), [1, 2, 3]);
         assert!(copy.stale_since().is_some());
-        let changes = copy.apply(false, Vec::new(), true, now);
+        let changes = copy.apply(&message(false, true), Vec::new(), now);
         assert_eq!(
             changes.iter().map(|it| &it.key).collect::<Vec<_>>(),
             ["b", "c"]
@@ -245,11 +255,38 @@ mod tests {
     }
 
     #[test]
+    fn stays_stale_while_its_watch_is_catching_up() {
+        let (mut copy, now) = (LocalCopy::new(), Instant::now());
+        copy.apply(&message(false, true), vec![state("a", 1)], now);
+        copy.mark_stale();
+        let resumed = proto::WatchResponse {
+            catching_up: Some(true),
+            ..Default::default()
+        };
+        copy.apply(&resumed, Vec::new(), now);
+        assert!(copy.stale_since().is_some());
+        copy.apply(&message(false, false), Vec::new(), now);
+        assert_eq!(copy.stale_since(), None);
+    }
+
+    #[test]
     fn keeps_a_newer_value_for_a_minute() {
         let (mut copy, now) = (LocalCopy::new(), Instant::now());
-        copy.apply(false, vec![state("a", 5), state("b", 5)], true, now);
-        copy.apply(true, vec![state("a", 1), state("b", 1)], true, now);
-        copy.apply(false, vec![state("a", 2), state("b", 6)], false, now);
+        copy.apply(
+            &message(false, true),
+            vec![state("a", 5), state("b", 5)],
+            now,
+        );
+        copy.apply(
+            &message(true, true),
+            vec![state("a", 1), state("b", 1)],
+            now,
+        );
+        copy.apply(
+            &message(false, false),
+            vec![state("a", 2), state("b", 6)],
+            now,
+        );
         assert!(copy.tick(now + AHEAD_MAX / 2, at(0)).is_empty());
         assert_eq!(values(&copy), [5, 6]);
         assert_eq!(copy.tick(now + AHEAD_MAX, at(0)).len(), 1);
@@ -261,7 +298,7 @@ mod tests {
         let (mut copy, now) = (LocalCopy::new(), Instant::now());
         let mut expiring = state("a", 1);
         expiring.1.as_mut().unwrap().expires_at = Some(at(2));
-        copy.apply(false, vec![expiring, state("b", 3)], true, now);
+        copy.apply(&message(false, true), vec![expiring, state("b", 3)], now);
         assert!(copy.tick(now, SystemTime::now()).is_empty());
         copy.mark_stale();
         let since = copy.stale_since().unwrap();

@@ -29,7 +29,7 @@ pub struct Entry {
     pub group: Option<String>,
     /// The key's state.
     pub state: KeyState,
-    /// True if a watch has switched replicas, so you may already have seen this state or a concurrent one.
+    /// True if a watch has switched replicas, so you may already have seen this state.
     pub replayed: bool,
 }
 

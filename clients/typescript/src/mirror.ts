@@ -148,7 +148,7 @@ export class Mirror<T> {
     this.#loading = new Map();
   }
 
-  async #receive({ gap, changes, synced }: WatchResponse): Promise<void> {
+  async #receive({ gap, changes, synced, catchingUp }: WatchResponse): Promise<void> {
     if (gap) this.#reload();
     const loading = this.#loading;
     const step: Step<T> = loading ?? new Map();
@@ -169,7 +169,7 @@ export class Mirror<T> {
       step.delete(name);
     }
     this.#loading = undefined;
-    this.#staleSince = undefined;
+    if (!catchingUp) this.#staleSince = undefined;
     this.#apply(step);
     this.#loaded.resolve();
   }

@@ -37,7 +37,7 @@ export class KeyChange extends FoundKey {
    * repeated.
    */
   readonly state: KeyState;
-  /** True if the state was resent because the watch switched to another replica. It may lack a concurrent write that you have seen. */
+  /** True if the state was resent because the watch switched to another replica. You may have already seen it. */
   readonly replayed: boolean;
 
   constructor({ key, state = GetResponse.create(), replayed }: WireChange) {

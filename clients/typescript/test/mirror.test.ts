@@ -83,10 +83,12 @@ test('serves the old copy after a gap, and swaps it at synced', async () => {
   expect(mirror.staleSince).toBeUndefined();
 });
 
-test('is current again when its watch resumes without a gap', async () => {
+test('is current again when its resumed watch has caught up', async () => {
   const { mirror, send, tokens } = await mirrorOf(change('a', '1'));
   send(drain);
   await eventually(() => expect(tokens).toEqual(['', 'token']));
+  send({ changes: [change('a', '2', 2)], catchingUp: true });
+  await eventually(() => expect(mirror.get('a')).toBe('2'));
   expect(mirror.staleSince).toBeInstanceOf(Date);
   send({});
   await eventually(() => expect(mirror.staleSince).toBeUndefined());

@@ -30,7 +30,7 @@ export const changeSchema = keySchema
     replayed: z
       .literal(true)
       .optional()
-      .openapi({ description: 'You may have already received this state, or a concurrent one.' }),
+      .openapi({ description: 'You may have already received this state.' }),
   })
   .openapi('KeyChange', { description: 'The data of a `change` event.' });
 

@@ -1,8 +1,6 @@
 /** One client's watch. It turns the records that `WatchRun` delivers into messages. */
 
 import type { NodeContext } from '../../context/node-context.ts';
-import { ByteReader } from '../../core/binary.ts';
-import { changedAt } from '../../core/causality/record.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import type { Strength } from '../../core/consistency-level.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
@@ -18,7 +16,15 @@ import { timestampOf } from '../../grpc-server/protobuf-time.ts';
 import type { OpenStream, StreamingCall } from '../../grpc-server/service.ts';
 import { getResponseOf } from '../../key-value/read-response.ts';
 import type { ClientPoint, WatchTokens } from '../core/resume-point.ts';
-import { mayBeOlder, nothingSent, type SentState, type SentStates, withSent } from '../core/sent-states.ts';
+import {
+  mayBeOlder,
+  nothingSent,
+  type SentState,
+  type SentStates,
+  sentAgain,
+  withoutReplicated,
+  withSent,
+} from '../core/sent-states.ts';
 import type { WatchHub } from '../watch-hub.ts';
 import type { MemoryHolder, Transfer, WatchMemory } from '../watch-memory.ts';
 import { silentMsMax } from '../watch-round.ts';
@@ -79,6 +85,8 @@ export class ClientWatch implements Watcher, MemoryHolder, OpenStream {
   #token = '';
   #knownUntil = 0;
   #sent: SentStates;
+  /** What the client had received before the current replicas took over. It is set while they may lack some of that. */
+  #sentBefore: SentStates | undefined;
   /** The monotonic time at which the last message was sent. */
   #reportedAtMs = 0;
   /** The monotonic time at which the message that is waiting for the client was sent. */
@@ -183,19 +191,34 @@ export class ClientWatch implements Watcher, MemoryHolder, OpenStream {
   }
 
   async notify(message: WatchMessage): Promise<void> {
-    const { entries, isGap, isReplayed, knownUntil } = message;
+    const { entries, isGap } = message;
     // A leader never returns an older state.
     if (isLinearizable(this.#deps.reads.current(this.#bucket)) && entries.length > 0)
       return await this.#inTurn(() => this.#sendFromLeaders(message));
     const states = entries.map((entry) => this.#stateOf(entry));
     const summaries = states.flatMap(({ summary }) => summary ?? []);
-    if (isReplayed && summaries.some((summary) => mayBeOlder(this.#sent, summary)))
-      return this.#run.restart();
-    this.#sent = withSent(isGap ? nothingSent : this.#sent, summaries, knownUntil);
+    if (!this.#admit(summaries, message)) return this.#run.restart();
     await this.#inTurn(() => {
       if (isGap) this.#expiry?.events.clear();
       return this.#sendStates(states, message, true);
     });
+  }
+
+  /** Records the states as sent, unless one of them may take its key back in time. */
+  #admit(states: readonly SentState[], { isFirst, isGap, isReplayed, knownUntil }: WatchMessage): boolean {
+    const nowMicros = this.#deps.clusterTime.nowMicros();
+    let sent = isGap ? nothingSent : this.#sent;
+    if (isReplayed) {
+      const before = isFirst ? sent : (this.#sentBefore ?? sent);
+      this.#sentBefore = before;
+      if (states.some((state) => mayBeOlder(before, state))) return false;
+    } else {
+      sent =
+        this.#sentBefore === undefined ? withoutReplicated(sent, knownUntil) : sentAgain(sent, nowMicros);
+      this.#sentBefore = undefined;
+    }
+    this.#sent = withSent(sent, states, nowMicros);
+    return true;
   }
 
   /** Keeps changes and expiry events from overtaking each other. */
@@ -295,7 +318,8 @@ export class ClientWatch implements Watcher, MemoryHolder, OpenStream {
   #responseOf(changes: KeyChange[], gap: boolean, synced: boolean): WatchResponse {
     const completeUntil = this.#knownUntil === 0 ? undefined : timestampOf(this.#knownUntil);
     const resumeToken = bytesOfName(this.#token);
-    return { changes, gap, synced, reportExpiry: this.#reportExpiry, completeUntil, resumeToken };
+    const catchingUp = this.#run.isCatchingUp || undefined;
+    return { changes, gap, synced, catchingUp, reportExpiry: this.#reportExpiry, completeUntil, resumeToken };
   }
 
   #stateOf({ key, record }: RangeEntry): KeyState {
@@ -307,12 +331,7 @@ export class ClientWatch implements Watcher, MemoryHolder, OpenStream {
       omitData: this.#omitData,
     } as const;
     const decoded = record.length === 0 ? undefined : decodeRecord(record, crc32);
-    const summary = decoded && {
-      key: crc32(key),
-      // A record ends with its checksum.
-      sum: new ByteReader(record, record.length - 4).u32(),
-      changedAt: Math.max(decoded.state?.changedAt ?? 0, ...decoded.versions.map(changedAt)),
-    };
+    const summary = decoded && { key: crc32(key), record: decoded };
     const state = getResponseOf(decoded, undefined, view, tokens);
     return { key, state, bytes: key.length + record.length, summary };
   }

@@ -2,7 +2,7 @@ import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { OperationError } from '../../core/failure.ts';
-import { nodeId } from '../../core/identity.ts';
+import { nodeId, replicaId } from '../../core/identity.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import { StreamTokens } from '../../scan/core/stream-tokens.ts';
 import { type ClientPoint, watchTokenForm } from './resume-point.ts';
@@ -21,7 +21,7 @@ const point: ClientPoint = {
   others: [{ node: nodeId('n3'), log: 9, position: 300 }],
   ahead: [{ node: nodeId('n4'), log: 4, position: 5 }],
   mayExpire: false,
-  sent: { othersChangedAt: 7, recent: [{ key: 1, sum: 2, changedAt: 9 }] },
+  sent: { othersSentAt: 7, recent: [{ key: 1, sentAt: 9, replica: replicaId(2), epoch: 3, counter: 4 }] },
 };
 
 function problemOf(token: Uint8Array, of = scope): string {
@@ -57,7 +57,7 @@ test('the token format is stable, and a token in another format restarts the wat
   );
   expect(tokens.decode(other, scope, 'resume_token').places).toEqual([]);
   expect(token.slice(18, -8)).toBe(
-    '01efbeaddeac0202026e318080f9c0c1c48203c096b10207026e3203000001026e3309ac0201026e340405000701010000000200000009',
+    '01efbeaddeac0202026e318080f9c0c1c48203c096b10207026e3203000001026e3309ac0201026e3404050007010100000009020304',
   );
 });
 

@@ -9,15 +9,15 @@
  *     varint      the number of `others`, then a place for each
  *     varint      the number of `ahead`, then a place for each
  *     u8          `mayExpire`
- *     varint      `sent.othersChangedAt`
- *     varint      the number of `sent.recent`, then u32 key, u32 sum and varint `changedAt` for each
+ *     varint      `sent.othersSentAt`
+ *     varint      the number of `sent.recent`, then u32 key and varint `sentAt`, replica, epoch and counter for each
  *
  * A place is a varint length, the node ID in ASCII, the varint log name and the varint position. Tokens last only as long as the
  * in-memory logs, so a token in another format is not an error: the watch restarts with a gap.
  */
 
 import type { ByteReader, ByteSink } from '../../core/binary.ts';
-import { type NodeId, nodeId } from '../../core/identity.ts';
+import { type NodeId, nodeId, replicaId } from '../../core/identity.ts';
 import type { StreamTokens, TokenForm } from '../../scan/core/stream-tokens.ts';
 import { nothingSent, type SentStates } from './sent-states.ts';
 
@@ -106,12 +106,11 @@ function writePoint(point: ClientPoint, sink: ByteSink): void {
     for (const place of part) writePlace(sink, place);
   }
   sink.u8(mayExpire ? 1 : 0);
-  sink.varint(sent.othersChangedAt);
+  sink.varint(sent.othersSentAt);
   sink.varint(sent.recent.length);
-  for (const { key, sum, changedAt } of sent.recent) {
+  for (const { key, sentAt, replica, epoch, counter } of sent.recent) {
     sink.u32(key);
-    sink.u32(sum);
-    sink.varint(changedAt);
+    for (const number of [sentAt, replica, epoch, counter]) sink.varint(number);
   }
 }
 
@@ -133,13 +132,15 @@ function readPoint(reader: ByteReader): ClientPoint {
   const others = several(reader, () => readPlace(reader));
   const ahead = several(reader, () => readPlace(reader));
   const mayExpire = reader.u8() === 1;
-  const othersChangedAt = reader.varint();
+  const othersSentAt = reader.varint();
   const recent = several(reader, () => ({
     key: reader.u32(),
-    sum: reader.u32(),
-    changedAt: reader.varint(),
+    sentAt: reader.varint(),
+    replica: replicaId(reader.varint()),
+    epoch: reader.varint(),
+    counter: reader.varint(),
   }));
-  return { isSynced, plan, map, places, others, ahead, mayExpire, sent: { recent, othersChangedAt } };
+  return { isSynced, plan, map, places, others, ahead, mayExpire, sent: { recent, othersSentAt } };
 }
 
 function readPlace(reader: ByteReader): LogPlace {

@@ -9,7 +9,7 @@ import { StreamTokens } from '../../../src/scan/core/stream-tokens.ts';
 import { lostPoint, watchTokenForm } from '../../../src/watch/core/resume-point.ts';
 import { clusterId } from '../world/node-config.ts';
 import { OpenWatch, rangeOf, type WatchRequest } from './harness/open-watch.ts';
-import { at, keyOf, names, textOf, ttl } from './harness/requests.ts';
+import { at, increment, keyOf, names, textOf, ttl } from './harness/requests.ts';
 import { locks } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
@@ -166,6 +166,53 @@ test.each(['shop', 'last'])(
     const after = new OpenWatch(cluster.node(second), request);
     await after.reports({ k: 'old' });
     expect(after.hasGap).toBe(true);
+  },
+);
+
+test.each([
+  { isReplicated: false, events: ['gap'] },
+  { isReplicated: true, events: ['3'] },
+])(
+  'a counter never dips after a failover, although the new replica has a later increment: %j',
+  async ({ isReplicated, events }) => {
+    const key = keyOf('shop:k');
+    const [first, second] = (await cluster.replicas('shop:k')) as [string, string];
+    const count = (via: string, level: 'one' | 'all') =>
+      cluster.node(via).keyValue.update({ key, changes: increment(), ...at(level) });
+    const target = { $case: 'key', value: key } as const;
+    const before = await watch(first, { target });
+    await cluster.advance(30_000);
+    if (!isReplicated) cluster.hold(({ from, call }) => from === first && call.$case === 'merge');
+    for (const value of ['1', '2']) {
+      await count(first, isReplicated ? 'all' : 'one');
+      await before.reports({ k: value });
+    }
+    await cluster.kill(first);
+    await count(second, 'one');
+
+    const after = new OpenWatch(cluster.node(second), { target, resumeToken: before.token });
+    await after.readUntil(() => after.hasGap || 'k' in after.values);
+    expect(after.hasGap ? ['gap'] : Object.values(after.values)).toEqual(events);
+  },
+);
+
+test.each([false, true])(
+  'a resumed watch is catching up until it has sent the missed changes (after a full restart: %s)',
+  async (isRestarted) => {
+    const request = { ...shop, includeCurrent: true };
+    const before = await watch('n1', request);
+    await before.close();
+    const missed = Object.fromEntries(names(30).map((name) => [name, name.repeat(2_000)]));
+    for (const [name, value] of Object.entries(missed))
+      await cluster.put('n1', `shop:${name}`, value, at('all'));
+    if (isRestarted) await cluster.restart(...cluster.ids);
+
+    const startMs = cluster.nowMs;
+    const after = new OpenWatch(cluster.node('n2'), { ...request, resumeToken: before.token });
+    await after.readUntil(() => after.messages.some(({ catchingUp }) => catchingUp !== true));
+    expect(Object.keys(after.values)).toHaveLength(30);
+    expect(after.hasGap).toBe(isRestarted);
+    expect(cluster.nowMs - startMs).toBeLessThan(5_000);
   },
 );
 

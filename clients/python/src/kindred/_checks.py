@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+import inspect
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any
@@ -98,6 +99,13 @@ def check_options(options: Mapping[str, object], kind: Any) -> None:
 def check_function(name: str, value: object) -> None:
     if not callable(value):
         raise wrong_type(name, "a function", value)
+
+
+def check_regular_function(name: str, value: object) -> None:
+    """Also rejects an async function, which would never run because the client doesn't await it."""
+    check_function(name, value)
+    if inspect.iscoroutinefunction(value):
+        raise InvalidTypeError(f"{name} must be a regular function, not an async function")
 
 
 def wrong_type(name: str, expected: str, value: object) -> InvalidTypeError:

@@ -11,7 +11,7 @@ from typing import Generic, TypeAlias, cast
 
 from kindred import _fork, _wire
 from kindred._channels import log
-from kindred._checks import check_function
+from kindred._checks import check_regular_function
 from kindred._steps import Collect, Sleep, Steps
 from kindred._typed import D, TypedOperations, V, ValueChanged, ValueUnreadable, key_bytes, key_text
 from kindred.errors import ClientClosedError, ForkError, KindredError
@@ -88,7 +88,7 @@ class BaseMirror(Generic[V]):
         self._listeners: dict[object, Callable[[Sequence[MirrorChange[V]]], object]] = {}
         self._ended: Exception | None = None
         self.stale_since: datetime | None = None
-        """When the mirror noticed a disconnection or a gap, or None while it is in sync."""
+        """When the mirror noticed a disconnection or a gap, or ended. None while it is in sync."""
 
     def get(self, key: str | bytes, default: D | None = None) -> V | D | None:
         """Returns the value of a key, or `default`. Raises if the value can't be decoded or resolved."""
@@ -116,7 +116,7 @@ class BaseMirror(Generic[V]):
 
         The listener runs in the background, and the next step waits for it. Its exceptions are logged.
         """
-        check_function("listener", listener)
+        check_regular_function("listener", listener)
         name = object()
         self._listeners[name] = listener
 
@@ -133,6 +133,7 @@ class BaseMirror(Generic[V]):
 
     def _end(self, error: Exception | None = None) -> None:
         self._ended = self._ended or error or ClientClosedError("mirror")
+        self.stale_since = self.stale_since or datetime.now(timezone.utc)
         self._loaded()
 
     def _follow(self) -> Steps[None]:
@@ -165,7 +166,7 @@ class BaseMirror(Generic[V]):
                         for key, state in states.items()
                         if key not in self._older or self._accepts(key, state, now)
                     },
-                    is_synced=True,
+                    is_synced=not message.catching_up,
                 )
                 return
             self._loading.update(states)
@@ -191,7 +192,11 @@ class BaseMirror(Generic[V]):
         with self._step_lock:
             states: dict[bytes, kv_pb2.GetResponse] = {}
             if self.stale_since is None:
-                states = {key: state for key, (state, due) in self._older.items() if due <= now}
+                states = {
+                    key: state
+                    for key, (state, due) in self._older.items()
+                    if due <= now or self._entries[key].has_expired(now)
+                }
             elif now - self.stale_since >= _EXPIRE_WHEN_STALE_FOR:
                 states = {
                     key: kv_pb2.GetResponse()
@@ -224,7 +229,7 @@ class BaseMirror(Generic[V]):
                     del self._entries[key]
                 else:
                     self._entries[key] = new
-            if is_synced:
+            if is_synced and self._ended is None:
                 self.stale_since = None
         for listener in self._listeners.copy().values() if changes else ():
             try:

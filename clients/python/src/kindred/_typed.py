@@ -15,7 +15,7 @@ import grpc
 
 from kindred import _admin, _batch, _json, _update, _wire
 from kindred._batch import Batch, BatchItem, Delete, Put
-from kindred._checks import check, check_function, check_options, wrong_type
+from kindred._checks import check, check_function, check_options, check_regular_function, wrong_type
 from kindred._operations import Operations
 from kindred._steps import Steps
 from kindred._unknown_fields import LossError, keep_unknown
@@ -518,14 +518,12 @@ def _child_of(row: kv_pb2.ScanRow) -> Child:
 
 
 def _check_resolver(resolver: object) -> None:
-    check_function("resolver", resolver)
+    check_regular_function("resolver", resolver)
     if resolver in (last_writer, json_set_union):
         raise InvalidTypeError(
             "resolver must merge decoded values, as kindred.resolvers.latest does; pass last_writer or "
             "json_set_union in the client's resolvers option instead"
         )
-    if inspect.iscoroutinefunction(resolver):
-        raise InvalidTypeError("resolver must be a regular function, not an async function")
 
 
 def _check_json_type(value_type: object) -> None:

@@ -12,7 +12,7 @@ import grpc
 
 from kindred import _asyncio, _blocking, _wire
 from kindred._attempts import DELAY_MAX_S
-from kindred._checks import check_options, wrong_type
+from kindred._checks import check_options, check_regular_function, wrong_type
 from kindred._failure import Failure
 from kindred._operations import Operations
 from kindred._steps import Sleep, Steps
@@ -34,7 +34,7 @@ class Changed:
     A watch can skip intermediate states and can deliver the same state twice.
     """
     replayed: bool = False
-    """True if the watch has switched replicas, so you may have seen this state or a concurrent one."""
+    """True if the watch has switched replicas, so you may have seen this state."""
     group: str = ""
     """The key's group, or an empty string."""
 
@@ -96,6 +96,8 @@ class BaseWatch(ResumedStream[R]):
         self._lasts_in = bucket
         self._has_started = False
         self._on_connection_change = options.get("on_connection_change")
+        if self._on_connection_change is not None:
+            check_regular_function("on_connection_change", self._on_connection_change)
         self.disconnected_since: datetime | None = None
         """When the watch lost its connection, or None while it has one."""
         self.complete_until: datetime | None = None

@@ -193,7 +193,10 @@ type WatchResponse struct {
 	// too old, the resumed watch starts with a gap.
 	ResumeToken []byte `protobuf:"bytes,5,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
 	// Whether this watch reports expiry. It is true in every message if you set `WatchRequest.report_expiry`.
-	ReportExpiry  *bool `protobuf:"varint,6,opt,name=report_expiry,json=reportExpiry,proto3,oneof" json:"report_expiry,omitempty"`
+	ReportExpiry *bool `protobuf:"varint,6,opt,name=report_expiry,json=reportExpiry,proto3,oneof" json:"report_expiry,omitempty"`
+	// Whether a resumed watch has yet to send the changes that you missed, so your copy is still stale. If the watch
+	// reports a gap instead, the flag lasts until `synced`. It is set only with `include_current`.
+	CatchingUp    *bool `protobuf:"varint,7,opt,name=catching_up,json=catchingUp,proto3,oneof" json:"catching_up,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -270,6 +273,13 @@ func (x *WatchResponse) GetReportExpiry() bool {
 	return false
 }
 
+func (x *WatchResponse) GetCatchingUp() bool {
+	if x != nil && x.CatchingUp != nil {
+		return *x.CatchingUp
+	}
+	return false
+}
+
 // A change to one key.
 type KeyChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -281,8 +291,8 @@ type KeyChange struct {
 	// arrives. This also holds if you resume on another node with the token of the last message that you received.
 	State *GetResponse `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
 	// Whether the watch has switched to a replica that may still lack some writes of the previous one. You may have already
-	// received this state, or a concurrent one that it doesn't include yet. If the state could be older than one that you
-	// have received, the server reports a gap instead. Only nodes of release 0.8.0 send such a state with this flag.
+	// received this state. If the state could lack a write that you have received, the server reports a gap instead.
+	// Only nodes of release 0.8.0 send such a state with this flag.
 	Replayed      bool `protobuf:"varint,3,opt,name=replayed,proto3" json:"replayed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -355,15 +365,18 @@ const file_kindred_v1_watch_proto_rawDesc = "" +
 	"\rreport_expiry\x18\a \x01(\bH\x02R\freportExpiry\x88\x01\x01B\b\n" +
 	"\x06targetB\x0e\n" +
 	"\f_consistencyB\x10\n" +
-	"\x0e_report_expiry\"\x8c\x02\n" +
+	"\x0e_report_expiry\"\xc2\x02\n" +
 	"\rWatchResponse\x12/\n" +
 	"\achanges\x18\x01 \x03(\v2\x15.kindred.v1.KeyChangeR\achanges\x12\x10\n" +
 	"\x03gap\x18\x02 \x01(\bR\x03gap\x12\x16\n" +
 	"\x06synced\x18\x03 \x01(\bR\x06synced\x12A\n" +
 	"\x0ecomplete_until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\rcompleteUntil\x12!\n" +
 	"\fresume_token\x18\x05 \x01(\fR\vresumeToken\x12(\n" +
-	"\rreport_expiry\x18\x06 \x01(\bH\x00R\freportExpiry\x88\x01\x01B\x10\n" +
-	"\x0e_report_expiry\"y\n" +
+	"\rreport_expiry\x18\x06 \x01(\bH\x00R\freportExpiry\x88\x01\x01\x12$\n" +
+	"\vcatching_up\x18\a \x01(\bH\x01R\n" +
+	"catchingUp\x88\x01\x01B\x10\n" +
+	"\x0e_report_expiryB\x0e\n" +
+	"\f_catching_up\"y\n" +
 	"\tKeyChange\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x12-\n" +
 	"\x05state\x18\x02 \x01(\v2\x17.kindred.v1.GetResponseR\x05state\x12\x1a\n" +

@@ -27,7 +27,7 @@ from kindred.v1 import kv_pb2 as kindred_dot_v1_dot_kv__pb2
 from kindred.v1 import types_pb2 as kindred_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16kindred/v1/watch.proto\x12\nkindred.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13kindred/v1/kv.proto\x1a\x16kindred/v1/types.proto\"\xe5\x02\n\x0cWatchRequest\x12#\n\x03key\x18\x01 \x01(\x0b\x32\x0f.kindred.v1.KeyH\x00R\x03key\x12,\n\x05range\x18\x02 \x01(\x0b\x32\x14.kindred.v1.KeyRangeH\x00R\x05range\x12!\n\x0cresume_token\x18\x03 \x01(\x0cR\x0bresumeToken\x12\'\n\x0finclude_current\x18\x04 \x01(\x08R\x0eincludeCurrent\x12\x1b\n\tomit_data\x18\x05 \x01(\x08R\x08omitData\x12\x43\n\x0b\x63onsistency\x18\x06 \x01(\x0e\x32\x1c.kindred.v1.ConsistencyLevelH\x01R\x0b\x63onsistency\x88\x01\x01\x12(\n\rreport_expiry\x18\x07 \x01(\x08H\x02R\x0creportExpiry\x88\x01\x01\x42\x08\n\x06targetB\x0e\n\x0c_consistencyB\x10\n\x0e_report_expiry\"\x8c\x02\n\rWatchResponse\x12/\n\x07\x63hanges\x18\x01 \x03(\x0b\x32\x15.kindred.v1.KeyChangeR\x07\x63hanges\x12\x10\n\x03gap\x18\x02 \x01(\x08R\x03gap\x12\x16\n\x06synced\x18\x03 \x01(\x08R\x06synced\x12\x41\n\x0e\x63omplete_until\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\rcompleteUntil\x12!\n\x0cresume_token\x18\x05 \x01(\x0cR\x0bresumeToken\x12(\n\rreport_expiry\x18\x06 \x01(\x08H\x00R\x0creportExpiry\x88\x01\x01\x42\x10\n\x0e_report_expiry\"y\n\tKeyChange\x12!\n\x03key\x18\x01 \x01(\x0b\x32\x0f.kindred.v1.KeyR\x03key\x12-\n\x05state\x18\x02 \x01(\x0b\x32\x17.kindred.v1.GetResponseR\x05state\x12\x1a\n\x08replayed\x18\x03 \x01(\x08R\x08replayed2N\n\x0cWatchService\x12>\n\x05Watch\x12\x18.kindred.v1.WatchRequest\x1a\x19.kindred.v1.WatchResponse0\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16kindred/v1/watch.proto\x12\nkindred.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13kindred/v1/kv.proto\x1a\x16kindred/v1/types.proto\"\xe5\x02\n\x0cWatchRequest\x12#\n\x03key\x18\x01 \x01(\x0b\x32\x0f.kindred.v1.KeyH\x00R\x03key\x12,\n\x05range\x18\x02 \x01(\x0b\x32\x14.kindred.v1.KeyRangeH\x00R\x05range\x12!\n\x0cresume_token\x18\x03 \x01(\x0cR\x0bresumeToken\x12\'\n\x0finclude_current\x18\x04 \x01(\x08R\x0eincludeCurrent\x12\x1b\n\tomit_data\x18\x05 \x01(\x08R\x08omitData\x12\x43\n\x0b\x63onsistency\x18\x06 \x01(\x0e\x32\x1c.kindred.v1.ConsistencyLevelH\x01R\x0b\x63onsistency\x88\x01\x01\x12(\n\rreport_expiry\x18\x07 \x01(\x08H\x02R\x0creportExpiry\x88\x01\x01\x42\x08\n\x06targetB\x0e\n\x0c_consistencyB\x10\n\x0e_report_expiry\"\xc2\x02\n\rWatchResponse\x12/\n\x07\x63hanges\x18\x01 \x03(\x0b\x32\x15.kindred.v1.KeyChangeR\x07\x63hanges\x12\x10\n\x03gap\x18\x02 \x01(\x08R\x03gap\x12\x16\n\x06synced\x18\x03 \x01(\x08R\x06synced\x12\x41\n\x0e\x63omplete_until\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\rcompleteUntil\x12!\n\x0cresume_token\x18\x05 \x01(\x0cR\x0bresumeToken\x12(\n\rreport_expiry\x18\x06 \x01(\x08H\x00R\x0creportExpiry\x88\x01\x01\x12$\n\x0b\x63\x61tching_up\x18\x07 \x01(\x08H\x01R\ncatchingUp\x88\x01\x01\x42\x10\n\x0e_report_expiryB\x0e\n\x0c_catching_up\"y\n\tKeyChange\x12!\n\x03key\x18\x01 \x01(\x0b\x32\x0f.kindred.v1.KeyR\x03key\x12-\n\x05state\x18\x02 \x01(\x0b\x32\x17.kindred.v1.GetResponseR\x05state\x12\x1a\n\x08replayed\x18\x03 \x01(\x08R\x08replayed2N\n\x0cWatchService\x12>\n\x05Watch\x12\x18.kindred.v1.WatchRequest\x1a\x19.kindred.v1.WatchResponse0\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,9 +37,9 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_WATCHREQUEST']._serialized_start=117
   _globals['_WATCHREQUEST']._serialized_end=474
   _globals['_WATCHRESPONSE']._serialized_start=477
-  _globals['_WATCHRESPONSE']._serialized_end=745
-  _globals['_KEYCHANGE']._serialized_start=747
-  _globals['_KEYCHANGE']._serialized_end=868
-  _globals['_WATCHSERVICE']._serialized_start=870
-  _globals['_WATCHSERVICE']._serialized_end=948
+  _globals['_WATCHRESPONSE']._serialized_end=799
+  _globals['_KEYCHANGE']._serialized_start=801
+  _globals['_KEYCHANGE']._serialized_end=922
+  _globals['_WATCHSERVICE']._serialized_start=924
+  _globals['_WATCHSERVICE']._serialized_end=1002
 # @@protoc_insertion_point(module_scope)

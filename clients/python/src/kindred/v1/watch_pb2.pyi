@@ -112,6 +112,7 @@ class WatchResponse(_message.Message):
     COMPLETE_UNTIL_FIELD_NUMBER: _builtins.int
     RESUME_TOKEN_FIELD_NUMBER: _builtins.int
     REPORT_EXPIRY_FIELD_NUMBER: _builtins.int
+    CATCHING_UP_FIELD_NUMBER: _builtins.int
     gap: _builtins.bool
     """Whether the watch may have missed changes before this message. If you set `include_current`, the server then
     resends all existing keys. If a key has not been resent by the time `synced` is true, the key no longer exists. If
@@ -130,6 +131,10 @@ class WatchResponse(_message.Message):
     """
     report_expiry: _builtins.bool
     """Whether this watch reports expiry. It is true in every message if you set `WatchRequest.report_expiry`."""
+    catching_up: _builtins.bool
+    """Whether a resumed watch has yet to send the changes that you missed, so your copy is still stale. If the watch
+    reports a gap instead, the flag lasts until `synced`. It is set only with `include_current`.
+    """
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___KeyChange]:
         """The keys that changed. The list is empty in the first message, which is sent when the watch starts. It is also empty
@@ -152,13 +157,19 @@ class WatchResponse(_message.Message):
         complete_until: _timestamp_pb2.Timestamp | None = ...,
         resume_token: _builtins.bytes = ...,
         report_expiry: _builtins.bool | None = ...,
+        catching_up: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_report_expiry", b"_report_expiry", "complete_until", b"complete_until", "report_expiry", b"report_expiry"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_catching_up", b"_catching_up", "_report_expiry", b"_report_expiry", "catching_up", b"catching_up", "complete_until", b"complete_until", "report_expiry", b"report_expiry"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_report_expiry", b"_report_expiry", "changes", b"changes", "complete_until", b"complete_until", "gap", b"gap", "report_expiry", b"report_expiry", "resume_token", b"resume_token", "synced", b"synced"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_catching_up", b"_catching_up", "_report_expiry", b"_report_expiry", "catching_up", b"catching_up", "changes", b"changes", "complete_until", b"complete_until", "gap", b"gap", "report_expiry", b"report_expiry", "resume_token", b"resume_token", "synced", b"synced"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__catching_up: _TypeAlias = _typing.Literal["catching_up"]  # noqa: Y015
+    _WhichOneofArgType__catching_up: _TypeAlias = _typing.Literal["_catching_up", b"_catching_up"]  # noqa: Y015
     _WhichOneofReturnType__report_expiry: _TypeAlias = _typing.Literal["report_expiry"]  # noqa: Y015
     _WhichOneofArgType__report_expiry: _TypeAlias = _typing.Literal["_report_expiry", b"_report_expiry"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__catching_up) -> _WhichOneofReturnType__catching_up | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__report_expiry) -> _WhichOneofReturnType__report_expiry | None: ...
 
 Global___WatchResponse: _TypeAlias = WatchResponse  # noqa: Y015
@@ -174,8 +185,8 @@ class KeyChange(_message.Message):
     REPLAYED_FIELD_NUMBER: _builtins.int
     replayed: _builtins.bool
     """Whether the watch has switched to a replica that may still lack some writes of the previous one. You may have already
-    received this state, or a concurrent one that it doesn't include yet. If the state could be older than one that you
-    have received, the server reports a gap instead. Only nodes of release 0.8.0 send such a state with this flag.
+    received this state. If the state could lack a write that you have received, the server reports a gap instead.
+    Only nodes of release 0.8.0 send such a state with this flag.
     """
     @_builtins.property
     def key(self) -> _types_pb2.Key:

@@ -3431,6 +3431,10 @@ pub struct WatchResponse {
     /// Whether this watch reports expiry. It is true in every message if you set `WatchRequest.report_expiry`.
     #[prost(bool, optional, tag="6")]
     pub report_expiry: ::core::option::Option<bool>,
+    /// Whether a resumed watch has yet to send the changes that you missed, so your copy is still stale. If the watch
+    /// reports a gap instead, the flag lasts until `synced`. It is set only with `include_current`.
+    #[prost(bool, optional, tag="7")]
+    pub catching_up: ::core::option::Option<bool>,
 }
 /// A change to one key.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3445,8 +3449,8 @@ pub struct KeyChange {
     #[prost(message, optional, tag="2")]
     pub state: ::core::option::Option<GetResponse>,
     /// Whether the watch has switched to a replica that may still lack some writes of the previous one. You may have already
-    /// received this state, or a concurrent one that it doesn't include yet. If the state could be older than one that you
-    /// have received, the server reports a gap instead. Only nodes of release 0.8.0 send such a state with this flag.
+    /// received this state. If the state could lack a write that you have received, the server reports a gap instead.
+    /// Only nodes of release 0.8.0 send such a state with this flag.
     #[prost(bool, tag="3")]
     pub replayed: bool,
 }

@@ -98,7 +98,14 @@ export interface WatchResponse {
    */
   resumeToken: Uint8Array;
   /** Whether this watch reports expiry. It is true in every message if you set `WatchRequest.report_expiry`. */
-  reportExpiry?: boolean | undefined;
+  reportExpiry?:
+    | boolean
+    | undefined;
+  /**
+   * Whether a resumed watch has yet to send the changes that you missed, so your copy is still stale. If the watch
+   * reports a gap instead, the flag lasts until `synced`. It is set only with `include_current`.
+   */
+  catchingUp?: boolean | undefined;
 }
 
 /** A change to one key. */
@@ -118,8 +125,8 @@ export interface KeyChange {
     | undefined;
   /**
    * Whether the watch has switched to a replica that may still lack some writes of the previous one. You may have already
-   * received this state, or a concurrent one that it doesn't include yet. If the state could be older than one that you
-   * have received, the server reports a gap instead. Only nodes of release 0.8.0 send such a state with this flag.
+   * received this state. If the state could lack a write that you have received, the server reports a gap instead.
+   * Only nodes of release 0.8.0 send such a state with this flag.
    */
   replayed: boolean;
 }
@@ -336,6 +343,7 @@ function createBaseWatchResponse(): WatchResponse {
     completeUntil: undefined,
     resumeToken: new Uint8Array(0),
     reportExpiry: undefined,
+    catchingUp: undefined,
   };
 }
 
@@ -358,6 +366,9 @@ export const WatchResponse: MessageFns<WatchResponse> = {
     }
     if (message.reportExpiry !== undefined) {
       writer.uint32(48).bool(message.reportExpiry);
+    }
+    if (message.catchingUp !== undefined) {
+      writer.uint32(56).bool(message.catchingUp);
     }
     return writer;
   },
@@ -423,6 +434,14 @@ export const WatchResponse: MessageFns<WatchResponse> = {
             message.reportExpiry = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.catchingUp = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -455,6 +474,11 @@ export const WatchResponse: MessageFns<WatchResponse> = {
         : isSet(object.report_expiry)
         ? globalThis.Boolean(object.report_expiry)
         : undefined,
+      catchingUp: isSet(object.catchingUp)
+        ? globalThis.Boolean(object.catchingUp)
+        : isSet(object.catching_up)
+        ? globalThis.Boolean(object.catching_up)
+        : undefined,
     };
   },
 
@@ -478,6 +502,9 @@ export const WatchResponse: MessageFns<WatchResponse> = {
     if (message.reportExpiry !== undefined) {
       obj.reportExpiry = message.reportExpiry;
     }
+    if (message.catchingUp !== undefined) {
+      obj.catchingUp = message.catchingUp;
+    }
     return obj;
   },
 
@@ -494,6 +521,7 @@ export const WatchResponse: MessageFns<WatchResponse> = {
       : undefined;
     message.resumeToken = object.resumeToken ?? new Uint8Array(0);
     message.reportExpiry = object.reportExpiry ?? undefined;
+    message.catchingUp = object.catchingUp ?? undefined;
     return message;
   },
 };

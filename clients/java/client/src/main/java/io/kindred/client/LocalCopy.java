@@ -1,6 +1,7 @@
 package io.kindred.client;
 
 import com.google.protobuf.ByteString;
+import io.kindred.v1.WatchResponse;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
@@ -109,10 +110,10 @@ final class LocalCopy<T> {
     loading = sorted();
   }
 
-  /** Applies one message, and returns the changes that readers can see. */
+  /** Applies one message with its decoded states, and returns the changes that readers can see. */
   synchronized List<TypedEvent<T>> apply(
-      boolean gap, List<State<T>> states, boolean synced, Instant now) {
-    if (gap) {
+      WatchResponse message, List<State<T>> states, Instant now) {
+    if (message.getGap()) {
       reload(now);
     }
     List<TypedEvent<T>> changes = new ArrayList<>();
@@ -125,12 +126,12 @@ final class LocalCopy<T> {
         set(state, changes);
       }
     }
-    if (synced && loading != null) {
+    if (message.getSynced() && loading != null) {
       keys.keySet().forEach(key -> loading.computeIfAbsent(key, State::absent));
       loading.values().forEach(state -> setUnlessOlder(state, now, changes));
       loading = null;
     }
-    if (loading == null) {
+    if (loading == null && !message.getCatchingUp()) {
       staleSince = null;
     }
     return changes;

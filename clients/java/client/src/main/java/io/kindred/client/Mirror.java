@@ -165,7 +165,7 @@ public final class Mirror<T> implements AutoCloseable {
         }
         List<LocalCopy.State<T>> states =
             message.getChangesList().stream().map(this::stateOf).toList();
-        step(() -> copy.apply(message.getGap(), states, message.getSynced(), Instant.now()));
+        step(() -> copy.apply(message, states, Instant.now()));
         watch.used(message);
         if (message.getSynced()) {
           loaded.complete(null);

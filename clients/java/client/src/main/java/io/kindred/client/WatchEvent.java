@@ -8,7 +8,7 @@ public sealed interface WatchEvent {
    *
    * @param state the key's current state, including siblings; absent if the key was deleted
    * @param replayed true if the watch has switched replicas, so you may already have seen this
-   *     state or a concurrent one
+   *     state
    */
   record Change(KeyState state, boolean replayed) implements WatchEvent {}
 

@@ -2,6 +2,7 @@ package io.kindred.client;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
+import io.kindred.v1.WatchResponse;
 import java.time.Instant;
 import java.util.List;
 import java.util.Optional;
@@ -27,28 +28,44 @@ class LocalCopyTest {
         expiresAt);
   }
 
+  private List<TypedEvent<Integer>> apply(
+      boolean gap, List<LocalCopy.State<Integer>> states, boolean synced) {
+    WatchResponse message = WatchResponse.newBuilder().setGap(gap).setSynced(synced).build();
+    return copy.apply(message, states, NOW);
+  }
+
   private List<Integer> values() {
     return List.copyOf(copy.entries().values());
   }
 
   @Test
   void servesTheOldCopyUntilAReloadEnds() {
-    copy.apply(false, List.of(state("a", 1), state("b", 2), state("c", 3)), true, NOW);
-    assertEquals(List.of(), copy.apply(true, List.of(state("c", 4), state("a", 1)), false, NOW));
+    apply(false, List.of(state("a", 1), state("b", 2), state("c", 3)), true);
+    assertEquals(List.of(), apply(true, List.of(state("c", 4), state("a", 1)), false));
     assertEquals(List.of(1, 2, 3), values());
     assertEquals(Optional.of(NOW), copy.staleSince());
     assertEquals(
         List.of(new TypedEvent.Deleted<>("b", false), state("c", 4).event()),
-        copy.apply(false, List.of(), true, NOW));
+        apply(false, List.of(), true));
     assertEquals(List.of(1, 4), values());
     assertEquals(Optional.empty(), copy.staleSince());
   }
 
   @Test
+  void staysStaleWhileItsWatchIsCatchingUp() {
+    apply(false, List.of(), true);
+    copy.markStale(NOW);
+    copy.apply(WatchResponse.newBuilder().setCatchingUp(true).build(), List.of(), NOW);
+    assertEquals(Optional.of(NOW), copy.staleSince());
+    apply(false, List.of(), false);
+    assertEquals(Optional.empty(), copy.staleSince());
+  }
+
+  @Test
   void keepsANewerValueForAMinute() {
-    copy.apply(false, List.of(state("a", 5), state("b", 5)), true, NOW);
-    copy.apply(true, List.of(state("a", 1), state("b", 1)), true, NOW);
-    copy.apply(false, List.of(state("a", 2), state("b", 6)), false, NOW);
+    apply(false, List.of(state("a", 5), state("b", 5)), true);
+    apply(true, List.of(state("a", 1), state("b", 1)), true);
+    apply(false, List.of(state("a", 2), state("b", 6)), false);
     copy.tick(NOW.plus(LocalCopy.AHEAD_MAX).minusMillis(1));
     assertEquals(List.of(5, 6), values());
     copy.tick(NOW.plus(LocalCopy.AHEAD_MAX));
@@ -57,7 +74,7 @@ class LocalCopyTest {
 
   @Test
   void dropsExpiredKeysOnceItHasBeenStaleForAWhile() {
-    copy.apply(false, List.of(state("a", 1, Instant.EPOCH), state("b", 2)), true, NOW);
+    apply(false, List.of(state("a", 1, Instant.EPOCH), state("b", 2)), true);
     assertEquals(List.of(), copy.tick(NOW));
     copy.markStale(NOW);
     assertEquals(List.of(), copy.tick(NOW.plus(LocalCopy.EXPIRY_DELAY).minusMillis(1)));
