@@ -13,6 +13,7 @@ export class MalformedError extends Error {
 /** A CRC-32 (IEEE) function. It's passed in because core can't import packages. */
 export type Crc32 = (bytes: Uint8Array) => number;
 
+const twoTo28 = 0x1000_0000;
 const twoTo32 = 0x1_0000_0000;
 
 export function varintLength(value: number): number {
@@ -23,6 +24,19 @@ export function varintLength(value: number): number {
     length++;
   }
   return length;
+}
+
+/** Returns the offset after the varint. It works on two halves of 28 bits, because the remainder of a double is slow. */
+function writeVarint(bytes: Uint8Array, offset: number, value: number): number {
+  let at = offset;
+  let rest = value & (twoTo28 - 1);
+  if (value >= twoTo28) {
+    for (let byte = 0; byte < 4; byte++, rest >>= 7) bytes[at++] = rest | 0x80;
+    rest = (value / twoTo28) | 0;
+  }
+  for (; rest >= 0x80; rest >>= 7) bytes[at++] = rest | 0x80;
+  bytes[at++] = rest;
+  return at;
 }
 
 /** A destination that either writes bytes or only counts them. */
@@ -88,17 +102,12 @@ export class ByteWriter implements ByteSink {
   }
 
   u64(value: number): void {
-    this.u32(value % twoTo32);
+    this.u32(value >>> 0);
     this.u32(Math.floor(value / twoTo32));
   }
 
   varint(value: number): void {
-    let rest = value;
-    while (rest >= 0x80) {
-      this.bytes[this.#at++] = (rest % 0x80) + 0x80;
-      rest = Math.floor(rest / 0x80);
-    }
-    this.bytes[this.#at++] = rest;
+    this.#at = writeVarint(this.bytes, this.#at, value);
   }
 
   raw(bytes: Uint8Array): void {
@@ -145,15 +154,8 @@ export class ScratchWriter implements ByteSink {
   }
 
   varint(value: number): void {
-    let at = this.#take(varintBytesMax);
-    const bytes = this.#bytes;
-    let rest = value;
-    while (rest >= 0x80) {
-      bytes[at++] = (rest % 0x80) + 0x80;
-      rest = Math.floor(rest / 0x80);
-    }
-    bytes[at++] = rest;
-    this.#at = at;
+    const at = this.#take(varintBytesMax);
+    this.#at = writeVarint(this.#bytes, at, value);
   }
 
   raw(bytes: Uint8Array): void {
@@ -229,20 +231,29 @@ export class ByteReader {
   }
 
   varint(): number {
-    let value = 0;
-    let scale = 1;
-    for (let length = 1; length <= 8; length++) {
-      const byte = this.u8();
-      value += (byte & 0x7f) * scale;
-      if (byte < 0x80) {
-        // Only the minimal form is valid, so that equal values have equal bytes.
-        if (byte === 0 && length > 1) throw new MalformedError('integer is not minimally encoded');
-        if (value > Number.MAX_SAFE_INTEGER) throw new MalformedError('integer exceeds 53 bits');
-        return value;
-      }
-      scale *= 0x80;
+    const first = this.u8();
+    return first < 0x80 ? first : this.#longVarint(first);
+  }
+
+  /** Like `writeVarint`, it works on two halves. */
+  #longVarint(first: number): number {
+    const bytes = this.#bytes;
+    const end = this.#end;
+    let at = this.#at;
+    let low = first & 0x7f;
+    let high = 0;
+    let byte = first;
+    for (let shift = 7; byte >= 0x80 && shift < 56; shift += 7) {
+      if (at >= end) throw new MalformedError('truncated');
+      byte = bytes[at++] as number;
+      if (shift < 28) low |= (byte & 0x7f) << shift;
+      else high |= (byte & 0x7f) << (shift - 28);
     }
-    throw new MalformedError('integer exceeds 53 bits');
+    if (byte >= 0x80 || high >= 2 ** 25) throw new MalformedError('integer exceeds 53 bits');
+    // Only the minimal form is valid, so that equal values have equal bytes.
+    if (byte === 0) throw new MalformedError('integer is not minimally encoded');
+    this.#at = at;
+    return high === 0 ? low : high * twoTo28 + low;
   }
 
   get source(): Uint8Array {

@@ -40,6 +40,7 @@ const anyRun = fc.record({
   conflictPolicy: fc.constantFrom('siblings', 'last-write-wins'),
   history: fc.constantFrom(1, 2, 3, 100),
   historyMs: fc.constantFrom(5, 1_000),
+  authorBytes: fc.constantFrom(1, 200),
   steps: fc.array(fc.record({ kind: fc.constantFrom(...kinds), at: replica, to: replica }), {
     minLength: 4,
     maxLength: 24,
@@ -48,7 +49,7 @@ const anyRun = fc.record({
 type Run = typeof anyRun extends fc.Arbitrary<infer Value> ? Value : never;
 
 /** Each step takes a millisecond. A put's value and author are the number of its step. */
-function played({ steps, ...settings }: Run) {
+function played({ steps, authorBytes, ...settings }: Run) {
   const bucket = { ...settings, siblingsMax: 100 };
   const held: (VersionedRecord | undefined)[] = [];
   const records: VersionedRecord[] = [];
@@ -75,7 +76,7 @@ function played({ steps, ...settings }: Run) {
         expiry: kind === 'expiring' ? { kind: 'at', micros: nowMicros + 4_000 } : { kind: 'never' },
         requestId: undefined,
         keepsLater: kind === 'backdated',
-        author: Uint8Array.of(index),
+        author: new Uint8Array(authorBytes).fill(index),
         purges: kind === 'purge',
       };
       const decision = decideWrite(local, intent, rules);
@@ -103,6 +104,18 @@ test('the merge is commutative, associative and idempotent', () => {
     expect(textOf(merge(merge(a, b), b))).toBe(textOf(merge(a, b)));
   });
   fc.assert(property, { numRuns: 1_500 });
+});
+
+test('a merge notices that an entry with a long author has ended later', () => {
+  const step = (kind: 'put' | 'send', at: number) => ({ kind, at, to: 0 });
+  const steps = [step('put', 0), step('send', 1), step('put', 0), step('put', 1)];
+  const settings = { conflictPolicy: 'siblings', history: 100, historyMs: 1_000, authorBytes: 200 } as const;
+  const { all, merge } = played({ ...settings, steps });
+  const history = decodeHistory(all.history as Uint8Array);
+  // A stale replica may have the newest entries, and an earlier end of the first one.
+  const entries = history.entries.map((entry) => ({ ...entry, until: entry.until && entry.until - 1 }));
+  const stale = { ...all, history: encodeHistory({ ...history, floor: 1, entries }) };
+  expect(decodeHistory(merge(all, stale).history as Uint8Array)).toEqual({ ...history, floor: 1 });
 });
 
 test('a record with a history survives its encoding and the compaction of its clock', () => {

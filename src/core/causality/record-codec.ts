@@ -136,8 +136,8 @@ export function decodeRecord(bytes: Uint8Array, crc32?: Crc32): VersionedRecord 
   if (reader.remaining !== 0) throw new MalformedError('trailing bytes after the last version');
   if (hasClosed && withoutClosed(versions, clock) !== versions)
     throw new MalformedError('version clock contains a compacted epoch');
-  const record = state === undefined ? { clock, versions } : { clock, versions, state };
-  return history === undefined ? record : { ...record, history };
+  if (history === undefined) return state === undefined ? { clock, versions } : { clock, versions, state };
+  return state === undefined ? { clock, versions, history } : { clock, versions, state, history };
 }
 
 function hasClosedClock(bytes: Uint8Array): boolean {

@@ -145,12 +145,13 @@ function withLastTouch(versions: readonly Version[], last: LastTouch | undefined
 
 /**
  * Returns true if `next` has a single new version that supersedes all of `record`. In this common case, the
- * merge needs no allocation.
+ * merge of records without a history needs no allocation.
  */
 function isSuccessor(next: VersionedRecord, record: VersionedRecord): boolean {
   if (next.versions.length !== 1 || next.state !== undefined || record.state !== undefined) return false;
-  if (lastTouchOf(record) !== undefined || (next.history ?? record.history) !== undefined) return false;
-  return !covers(record.clock, (next.versions[0] as Version).dot) && descends(next.clock, record.clock);
+  if (lastTouchOf(record) !== undefined || covers(record.clock, (next.versions[0] as Version).dot))
+    return false;
+  return descends(next.clock, record.clock) && mergeHistories(record, next, next.versions) === next.history;
 }
 
 /** Omits an undefined `state`, so that all plain records have the same V8 shape. */

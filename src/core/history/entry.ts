@@ -108,5 +108,21 @@ export function withValueOf(
   { value, expiresAt, touch }: Version,
   until: number = entry.until,
 ): Entry {
-  return { ...entry, until, value, expiresAt, touchedAt: touch?.writtenAt ?? 0 };
+  const { dot, at, rank, request, author, followsGap, isRecorded, isDeletion } = entry;
+  const touchedAt = touch?.writtenAt ?? 0;
+  // A spread would give the entry another V8 shape, which slows down every loop over the entries.
+  return {
+    dot,
+    at,
+    rank,
+    until,
+    request,
+    author,
+    followsGap,
+    isRecorded,
+    isDeletion,
+    value,
+    expiresAt,
+    touchedAt,
+  };
 }

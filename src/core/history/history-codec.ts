@@ -4,10 +4,10 @@
  *     varint floor, u8 cut, varint purged-at
  *     the entries, ascending by dot, each:
  *       u8 flags                          1 deletion, 2 follows a gap, 4 unrecorded, and those below
- *       u32 length of the rest
- *       u64 replica, varint epoch, varint counter, varint at, varint request
- *       varint length, the author
- *       [8 varint rank], [16 varint until], [32 varint expires-at], [64 varint touched-at], [128 varint length, the value]
+ *       u8 length of the numbers, varint length of the author, [128 varint length of the value]
+ *       the numbers: u64 replica, varint epoch, varint counter, varint at, varint request,
+ *                    [8 varint rank], [16 varint until], [32 varint expires-at], [64 varint touched-at]
+ *       the author, [128 the value]
  */
 
 import { ByteMeter, ByteReader, type ByteSink, ByteWriter, MalformedError } from '../binary.ts';
@@ -25,8 +25,6 @@ const flagTouch = 64;
 const flagValue = 128;
 const twoTo32 = 2 ** 32;
 
-/** The flags and the length of an entry. */
-const frameLength = 5;
 /** Apart from its author and value, no entry is longer. */
 const fieldsLengthMax = 88;
 /** The same without a rank, an expiry and a touch. */
@@ -44,20 +42,22 @@ export function encodeHistory({ floor, cut, purgedAt, entries }: History): Uint8
   writer.u8(cuts.indexOf(cut));
   writer.varint(purgedAt);
   for (const entry of entries) {
-    writer.u8(flagsOf(entry));
-    const lengthAt = writer.length;
-    writer.u32(0);
-    writeFields(writer, entry);
-    const length = writer.length - lengthAt - 4;
-    for (let byte = 0; byte < 4; byte++) writer.bytes[lengthAt + byte] = length >>> (8 * byte);
+    const start = writer.length;
+    writeLengths(writer, entry);
+    const numbersAt = writer.length;
+    writeNumbers(writer, entry);
+    writer.bytes[start + 1] = writer.length - numbersAt;
+    writer.part(entry.author, 0, entry.author.length);
+    if (entry.value !== undefined) writer.raw(entry.value);
   }
   return writer.bytes.subarray(0, writer.length);
 }
 
 export function entryLength(entry: Entry): number {
   const meter = new ByteMeter();
-  writeFields(meter, entry);
-  return frameLength + meter.length;
+  writeLengths(meter, entry);
+  writeNumbers(meter, entry);
+  return meter.length + entry.author.length + (entry.value?.length ?? 0);
 }
 
 function flagsOf({
@@ -83,23 +83,25 @@ function flagsOf({
   );
 }
 
-function writeFields(sink: ByteSink, entry: Entry): void {
-  const { dot, at, rank, until, author, value, expiresAt, touchedAt } = entry;
-  sink.u32(dot.replica % twoTo32);
+/** The caller fills in the length of the numbers. */
+function writeLengths(sink: ByteSink, entry: Entry): void {
+  sink.u8(flagsOf(entry));
+  sink.u8(0);
+  sink.varint(entry.author.length);
+  if (entry.value !== undefined) sink.varint(entry.value.length);
+}
+
+function writeNumbers(sink: ByteSink, { dot, at, request, rank, until, expiresAt, touchedAt }: Entry): void {
+  sink.u32(dot.replica >>> 0);
   sink.u32(Math.floor(dot.replica / twoTo32));
   sink.varint(dot.epoch);
   sink.varint(dot.counter);
   sink.varint(at);
-  sink.varint(entry.request);
-  sink.varint(author.length);
-  sink.part(author, 0, author.length);
+  sink.varint(request);
   if (rank !== at) sink.varint(rank);
   if (until !== 0) sink.varint(until);
   if (expiresAt !== undefined) sink.varint(expiresAt);
   if (touchedAt !== 0) sink.varint(touchedAt);
-  if (value === undefined) return;
-  sink.varint(value.length);
-  sink.raw(value);
 }
 
 /** The values and authors are views of `bytes`. Throws MalformedError. */
@@ -111,38 +113,48 @@ export function decodeHistory(bytes: Uint8Array): History {
 }
 
 /**
- * Decodes two histories, but skips most of the replaced values that they share. After a write, those are nearly all entries. A dot
- * identifies one value, so only the start of a long entry is compared. Throws MalformedError.
+ * Decodes two histories, but skips the replaced values that they share. After a write, those are nearly all entries. A dot identifies
+ * one value, so the values aren't compared. Throws MalformedError.
  */
-export function decodeDifferences(a: Uint8Array, b: Uint8Array): [History, History] {
-  const [left, right] = [new ByteReader(a), new ByteReader(b)];
-  const [ours, theirs] = [readFloor(left), readFloor(right)];
-  while (left.remaining > 0 || right.remaining > 0) {
-    const [i, j] = [a.length - left.remaining, b.length - right.remaining];
-    const shared = sharedLength(a, i, b, j);
-    if (shared > 0) {
-      left.skip(shared);
-      right.skip(shared);
-      continue;
-    }
-    const order = i === a.length ? 1 : j === b.length ? -1 : compareDots(dotAt(a, i), dotAt(b, j));
+export function decodeDifferences(a: Uint8Array, b: Uint8Array): readonly [History, History] {
+  const left = new ByteReader(a);
+  const right = new ByteReader(b);
+  const ours = readFloor(left);
+  const theirs = readFloor(right);
+  for (;;) {
+    skipShared(left, right);
+    if (left.remaining === 0 && right.remaining === 0) return [ours, theirs];
+    const order =
+      left.remaining === 0 ? 1 : right.remaining === 0 ? -1 : compareDots(nextDot(left), nextDot(right));
     if (order <= 0) append(ours.entries, readEntry(left));
     if (order >= 0) append(theirs.entries, readEntry(right));
   }
-  return [ours, theirs];
 }
 
-/** Returns the length of the entry at both offsets if it has a value, and otherwise 0. */
-function sharedLength(a: Uint8Array, i: number, b: Uint8Array, j: number): number {
-  if (((a[i] ?? 0) & flagValue) === 0 || a.length - i < frameLength) return 0;
-  const length = frameLength + new ByteReader(a, i + 1).u32();
-  const compared = Math.min(length, fieldsLengthMax);
-  for (let at = 0; at < compared; at++) if (a[i + at] !== b[j + at]) return 0;
-  return length;
+/** Advances both readers past the entries that have a value and are the same in both. */
+function skipShared(left: ByteReader, right: ByteReader): void {
+  const a = left.source;
+  const b = right.source;
+  const ahead = new ByteReader(a, a.length - left.remaining);
+  while (right.remaining > 0 && ahead.remaining > 0 && (ahead.u8() & flagValue) !== 0) {
+    const described = ahead.u8() + ahead.varint();
+    const valueLength = ahead.varint();
+    const end = ahead.skip(described + valueLength) + described;
+    const start = a.length - left.remaining;
+    if (end - start > right.remaining) return;
+    for (let i = start, j = b.length - right.remaining; i < end; i++, j++) if (a[i] !== b[j]) return;
+    left.skip(end - start + valueLength);
+    right.skip(end - start + valueLength);
+  }
 }
 
-function dotAt(bytes: Uint8Array, offset: number): Dot {
-  return readDot(new ByteReader(bytes, offset + frameLength));
+function nextDot({ source, remaining }: ByteReader): Dot {
+  const reader = new ByteReader(source, source.length - remaining);
+  const flags = reader.u8();
+  reader.u8();
+  reader.varint();
+  if (flags & flagValue) reader.varint();
+  return readDot(reader);
 }
 
 function readFloor(reader: ByteReader): History & { readonly entries: Entry[] } {
@@ -166,19 +178,20 @@ function readDot(reader: ByteReader): Dot {
 
 function readEntry(reader: ByteReader): Entry {
   const flags = reader.u8();
-  const length = reader.u32();
+  const length = reader.u8();
+  const authorLength = reader.varint();
+  const valueLength = flags & flagValue ? reader.varint() : 0;
   const after = reader.remaining - length;
   const dot = readDot(reader);
   const at = readTime(reader);
   const request = reader.varint();
-  const authorLength = reader.varint();
-  const author = authorLength === 0 ? noAuthor : reader.view(authorLength);
   const rank = flags & flagRank ? reader.varint() : at;
   const until = flags & flagUntil ? readTime(reader) : 0;
   const expiresAt = flags & flagExpiry ? reader.varint() : undefined;
   const touchedAt = flags & flagTouch ? reader.varint() : 0;
-  const value = flags & flagValue ? reader.view(reader.varint()) : undefined;
   if (reader.remaining !== after) throw new MalformedError('wrong length of a history entry');
+  const author = authorLength === 0 ? noAuthor : reader.view(authorLength);
+  const value = flags & flagValue ? reader.view(valueLength) : undefined;
   return {
     dot,
     at,

@@ -35,10 +35,12 @@ export function mergeHistories(
     const entries = union(withLeaving(left, a.versions, versions), withLeaving(right, b.versions, versions));
     return aboveFloor({ floor, cut, purgedAt: Math.max(left.purgedAt, right.purgedAt), entries }, versions);
   };
-  // Usually `b` comes from a write that has followed `a`, and the entries that they share can't change the result.
+  // Usually one record comes from a write that has followed the other, and the entries that they share can't change the result.
   if (a.history !== undefined && b.history !== undefined) {
     const [ours, theirs] = decodeDifferences(a.history, b.history);
-    if (!isSame(ours, theirs) && isSame(merge(ours, theirs), theirs)) return b.history;
+    const differences = merge(ours, theirs);
+    const isOurs = isSame(differences, ours);
+    if (isOurs !== isSame(differences, theirs)) return isOurs ? a.history : b.history;
   }
   const [left, right] = [historyIn(a), historyIn(b)];
   const merged = merge(left, right);
