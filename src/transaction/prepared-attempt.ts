@@ -3,6 +3,7 @@ import { invalid } from '../core/failure.ts';
 import type { Attempt, Lease, LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import type { CommitAttempt, KeyStepResult } from '../gen/kindred/peer/v1/transaction.ts';
 import { receipts } from '../linearizable/core/key-receipt.ts';
+import type { CheckedLease } from '../linearizable/core/key-request.ts';
 import { checkLease } from '../linearizable/core/lease.ts';
 import type { TaggedRequest } from './core/request-tag.ts';
 import { countsLengthMax, joinCounts, outcomes } from './core/status-record.ts';
@@ -37,7 +38,28 @@ export async function checkLeases(
   const checked = results.map((each) => each.lease && checkLease(each.lease, keyOf(each.lease)));
   for (const [at, each] of checked.entries()) if (each?.isAlive === false) endedLeases[at] = each;
   if (!hasLeaseEnded && checked.some((each) => each?.isAlive === false)) return undefined;
-  return { results, hasLeaseEnded };
+  const prepared = { results, hasLeaseEnded };
+  if (transaction.bucket.history !== undefined && outcomeOf(transaction, prepared) === outcomes.applied)
+    await keepLeasedEntries(steps, transaction, attempt, results, checked);
+  return prepared;
+}
+
+/** The entry of an attached value expires with its lease, which the key's leader didn't know when it staged the history. */
+async function keepLeasedEntries(
+  steps: KeySteps,
+  transaction: Transaction,
+  attempt: Attempt,
+  locks: readonly KeyStepResult[],
+  leases: readonly (CheckedLease | undefined)[],
+): Promise<void> {
+  const updates = writtenKeys(transaction).flatMap(({ recordKey }, at) => {
+    const lease = leases[at];
+    // A dry run has no intents.
+    if (lease === undefined || locks[at]?.intentStamp === 0) return [];
+    const options = { endedLease: undefined, isDryRun: false, leaseExpiresAt: lease.expiresAt ?? 0 };
+    return steps.lock(transaction, recordKey, attempt, undefined, options);
+  });
+  await Promise.all(updates);
 }
 
 async function readLeases(

@@ -31,7 +31,7 @@ type Written = Pick<LinearizableRecord, 'revision' | 'writtenAt' | 'value' | 'ex
 
 /**
  * Returns the history after a write, which adds no entry without `recording`. The entry of an attached value expires at
- * `leaseExpiresAt`, or at once if that is unknown.
+ * `leaseExpiresAt`.
  */
 export function historyAfter(
   state: LinearizableRecord,
@@ -43,7 +43,7 @@ export function historyAfter(
   const { bucket, recordBytesMax, imported, taken } = recording;
   if (taken === undefined && !touchesHistory(state, recording, bucket)) return undefined;
   const nowMicros = written.writtenAt;
-  const replaced = state.lease === undefined ? state : { ...state, expiresAt: leaseExpiresAt ?? nowMicros };
+  const replaced = state.lease === undefined ? state : { ...state, expiresAt: leaseExpiresAt };
   const [before, after] = [holderOf(replaced), versionsOf(written)];
   const [version] = after;
   if (version === undefined) return withoutVersions(before, nowMicros);
@@ -56,6 +56,19 @@ export function historyAfter(
   const history = withEntry(before, after, write, { bucket, nowMicros, roomBytes });
   if (bucket.history !== undefined || recording.purges === true) return history;
   return withTakenValues(state, history, version, { taken, roomBytes });
+}
+
+/** Returns the history after the entry of the value with this revision has got another expiration time. */
+export function withEntryExpiry(
+  bytes: Uint8Array,
+  revision: number,
+  expiresAt: number | undefined,
+): Uint8Array {
+  const history = historyIn({ history: bytes });
+  const entries = history.entries.map((entry) =>
+    entry.dot.counter === revision && entry.value !== undefined ? { ...entry, expiresAt } : entry,
+  );
+  return encodeHistory({ ...history, entries });
 }
 
 /** Returns the history after `tombstone` has replaced a value that has expired, or whose lease has ended. */

@@ -5,6 +5,7 @@
 
 import { type ExpiryClock, withRemainingLifetime } from '../../core/linearizable/expiry.ts';
 import type { Attempt, LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
+import { withEntryExpiry } from '../../core/linearizable/record-history.ts';
 import type { KeyRequest, Stamps } from './key-request.ts';
 
 /** How long the coordinator of a first attempt may be silent before it is presumed dead. */
@@ -44,4 +45,20 @@ export function withoutIntent(
       ? state
       : withRemainingLifetime({ ...state, ...staged, lease: staged.lease, revision: intent.stamp }, clock);
   return { ...resolved, stamp: stamps.nextStamp(), intent: undefined };
+}
+
+/**
+ * Gives the attached value that the attempt replaces the expiration time of its lease in the staged history. The intent keeps its
+ * version number, which the coordinator commits. Returns `undefined` if the attempt has staged no history.
+ */
+export function withLeasedEntry(
+  state: LinearizableRecord,
+  attempt: Attempt,
+  expiresAt: number | undefined,
+  stamps: Stamps,
+): LinearizableRecord | undefined {
+  const { intent, revision } = state;
+  if (intent?.attempt.id !== attempt.id || intent.staged?.history === undefined) return undefined;
+  const staged = { ...intent.staged, history: withEntryExpiry(intent.staged.history, revision, expiresAt) };
+  return { ...state, stamp: stamps.nextStamp(), intent: { ...intent, staged } };
 }

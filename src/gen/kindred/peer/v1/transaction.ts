@@ -103,7 +103,14 @@ export interface LockKey {
     | number
     | undefined;
   /** Set for the first key of a request that another copy could commit through the journal, or that may be a retry. */
-  mark?: ReceiptMark | undefined;
+  mark?:
+    | ReceiptMark
+    | undefined;
+  /**
+   * Set if the attempt has already locked the key, whose value is attached to a lease. It is the lease's expiration time in Unix
+   * microseconds, or 0 for none. The request then only gives that time to the value's entry in the staged history.
+   */
+  leaseExpiresAt?: number | undefined;
 }
 
 /** The lease that a key is attached to. */
@@ -751,6 +758,7 @@ function createBaseLockKey(): LockKey {
     coordinator: "",
     waitMs: undefined,
     mark: undefined,
+    leaseExpiresAt: undefined,
   };
 }
 
@@ -773,6 +781,9 @@ export const LockKey: MessageFns<LockKey> = {
     }
     if (message.mark !== undefined) {
       ReceiptMark.encode(message.mark, writer.uint32(50).fork()).join();
+    }
+    if (message.leaseExpiresAt !== undefined) {
+      write_uint64(writer.uint32(56), message.leaseExpiresAt);
     }
     return writer;
   },
@@ -838,6 +849,14 @@ export const LockKey: MessageFns<LockKey> = {
             message.mark = ReceiptMark.decode(reader, reader.uint32());
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.leaseExpiresAt = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -870,6 +889,11 @@ export const LockKey: MessageFns<LockKey> = {
         ? globalThis.Number(object.wait_ms)
         : undefined,
       mark: isSet(object.mark) ? ReceiptMark.fromJSON(object.mark) : undefined,
+      leaseExpiresAt: isSet(object.leaseExpiresAt)
+        ? globalThis.Number(object.leaseExpiresAt)
+        : isSet(object.lease_expires_at)
+        ? globalThis.Number(object.lease_expires_at)
+        : undefined,
     };
   },
 
@@ -893,6 +917,9 @@ export const LockKey: MessageFns<LockKey> = {
     if (message.mark !== undefined) {
       obj.mark = ReceiptMark.toJSON(message.mark);
     }
+    if (message.leaseExpiresAt !== undefined) {
+      obj.leaseExpiresAt = Math.round(message.leaseExpiresAt);
+    }
     return obj;
   },
 
@@ -911,6 +938,7 @@ export const LockKey: MessageFns<LockKey> = {
     message.mark = (object.mark !== undefined && object.mark !== null)
       ? ReceiptMark.fromPartial(object.mark)
       : undefined;
+    message.leaseExpiresAt = object.leaseExpiresAt ?? undefined;
     return message;
   },
 };
