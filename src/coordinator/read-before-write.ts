@@ -160,6 +160,7 @@ async function readRecords(
   const isQuorum = groups.every(({ nodes, responses }) => responses === quorumOf(nodes.length));
   const quorum = isQuorum ? groups : requireLevel(quorumLevelOf(strength), placed, 'read').groups;
   const levels = need.asksWriteLevel && isMajority && !isQuorum ? [groups, quorum] : [quorum];
+  if (need.asksAll === true) levels.unshift([{ nodes: placed.replicas, responses: placed.replicas.length }]);
   const minContext = wantedContext(need, attempt);
   if (minContext !== undefined && !isStrict) levels.push([{ nodes: placed.replicas, responses: 1 }]);
 

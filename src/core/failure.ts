@@ -148,6 +148,8 @@ export type Failure =
   | { readonly kind: 'request-forgotten' }
   /** An earlier attempt was applied, but the state that it replaced is no longer known. */
   | { readonly kind: 'previous-forgotten' }
+  /** A purge has met its level, but a replica may still have the values. */
+  | { readonly kind: 'purge-unconfirmed' }
   /** A retried touch found no live value, but an earlier attempt may have succeeded on a replica that didn't respond. */
   | { readonly kind: 'may-be-touched' }
   /** The request depends on the cluster's time, which this node doesn't know. */

@@ -232,6 +232,14 @@ const statuses: {
     message:
       "the write was applied by an earlier attempt, but the state that it replaced is no longer known. Don't send it again. If the bucket keeps a history, look for the state there",
   }),
+  'purge-unconfirmed': () => ({
+    code: status.ABORTED,
+    reason: ErrorReason.ERROR_REASON_REPLICA_FAILURE,
+    outcome: 'unknown',
+    message:
+      'the purge was applied, but not every replica has confirmed it, so a read at a weak level may still return the purged values. ' +
+      'A replica gets the purge when it is repaired. To be sure, purge the key again when all replicas are up',
+  }),
   'may-be-touched': (_failure, operation) => ({
     code: status.ABORTED,
     reason: ErrorReason.ERROR_REASON_REPLICA_FAILURE,

@@ -62,6 +62,7 @@ const failures: { readonly [K in Failure['kind']]: readonly (Failure & { readonl
   contention: [{ kind: 'contention' }],
   'request-forgotten': [{ kind: 'request-forgotten' }],
   'previous-forgotten': [{ kind: 'previous-forgotten' }],
+  'purge-unconfirmed': [{ kind: 'purge-unconfirmed' }],
   'may-be-touched': [{ kind: 'may-be-touched' }],
   late: [{ kind: 'late' }],
   'writer-expired': [
@@ -142,7 +143,8 @@ test('every failure of an automatically retried write has an unknown outcome', (
       } else if (failure.kind === 'retried-without-id')
         expect(item.message).toMatch(/Set options.request_id/);
       else if (failure.kind === 'request-forgotten') expect(item.message).toMatch(/read the key/);
-      else if (failure.kind === 'previous-forgotten') expect(item.message).toMatch(/was applied/);
+      else if (failure.kind === 'previous-forgotten' || failure.kind === 'purge-unconfirmed')
+        expect(item.message).toMatch(/was applied/);
       else if (failure.kind === 'writer-expired' && failure.outcome === 'unknown')
         expect(item.message).toMatch(/read the key/);
       else expect(item.message).toMatch(hasRequestId ? /the same request_id/ : /give writes a request_id/);

@@ -1,3 +1,7 @@
+import type { Coordination, WriteOperation } from '../coordinator/operation.ts';
+import type { Dot } from '../core/causality/clocks.ts';
+import { emptyContext } from '../core/causality/record.ts';
+import { OperationError } from '../core/failure.ts';
 import type { DeleteRequest, DeleteResponse } from '../gen/kindred/v1/kv.ts';
 import { requirePurgeSupport } from './linearizable/key-changes.ts';
 import { requireNoCondition } from './linearizable/linearizable-options.ts';
@@ -49,10 +53,33 @@ async function deleteReplicated(
     returnsPrevious: returnPrevious,
     ...(keepsLater && { keepsLater }),
   } as const;
-  const result = await node.coordination.write(run.write(key, intent, options));
+  const asked = run.write(key, intent, options);
+  // A power failure must not bring a purged value back on any replica.
+  const write: WriteOperation = request.purge === true ? { ...asked, durability: 'sync-quorum' } : asked;
+  const result = await node.coordination.write(write);
   if (result.kind === 'forwarded') return run.forwarded(result);
+  if (request.purge === true) await confirmPurge(node.coordination, write, result.dot);
   const response = writeResponse(result, key.recordKey, node, returnPrevious);
   if (response.previous !== undefined) return { ...response, existed: existedIn(response.previous) };
   if (result.hasRead !== true || result.report.replayed) return response;
   return { ...response, existed: readStateOf(result.before, node.clusterTime.nowMicros()).kind !== 'absent' };
+}
+
+/**
+ * Resolves once every replica has the purge, because a read at ONE can go to any of them. The purge itself needs only the caller's level,
+ * so that one replica's outage doesn't keep a secret on the others. Rejects with OperationError.
+ */
+async function confirmPurge(
+  coordination: Coordination,
+  { bucket, recordKey, strength: { region }, deadlineMs, span }: WriteOperation,
+  dot: Dot,
+): Promise<void> {
+  const strength = { kind: 'level', level: 'all', region } as const;
+  const minContext = { ...emptyContext, dots: [dot] };
+  try {
+    // This read repairs the replicas that are behind, and waits for them.
+    await coordination.read({ bucket, recordKey, strength, fallback: [], minContext, deadlineMs, span });
+  } catch (error) {
+    throw error instanceof OperationError ? new OperationError({ kind: 'purge-unconfirmed' }) : error;
+  }
 }

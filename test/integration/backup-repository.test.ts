@@ -59,6 +59,24 @@ afterAll(async () => {
   rmSync(directory, { recursive: true });
 });
 
+test("an incremental backup doesn't restore a purged value from the backup that it builds on", async () => {
+  const repo = join(directory, 'purged');
+  const buckets = ['siblings', 'linearizable'].map((name) => ({ name, conflict_policy: name, history: 9 }));
+  const [from, target] = [
+    await newCluster({ buckets: [{ name: 'default' }, ...buckets] }),
+    await newCluster(),
+  ];
+  for (const { name } of buckets) await succeed(from, `put k secret -b ${name}`, `put k other -b ${name}`);
+  await succeed(from, `backup --repo ${repo}`, ...buckets.map(({ name }) => `delete k --purge -b ${name}`));
+  expect((await succeed(from, `backup --repo ${repo} --json`)).json()).toMatchObject({ full: false });
+  await succeed(target, `restore --repo ${repo}`);
+  for (const { name } of buckets) {
+    const { out } = await succeed(target, `history k -b ${name}`);
+    expect(out).toContain('deleted');
+    expect(out).not.toMatch(/secret|other/);
+  }
+});
+
 test("each backup restores the source's export into a cluster with another partition count", {
   tags: 'slow',
 }, async () => {

@@ -46,6 +46,8 @@ export interface ReadNeed {
   readonly retry?: { readonly requestId: Uint8Array; readonly mustFind: boolean } | undefined;
   /** True for a delete. Above QUORUM, it also removes weaker writes, so it asks as many replicas as it writes to. */
   readonly asksWriteLevel?: boolean;
+  /** True for a purge, which must also erase a value that only one replica has. */
+  readonly asksAll?: boolean | undefined;
 }
 
 export type Room =
@@ -85,6 +87,7 @@ export function readNeedOf(intent: ClientIntent): ReadNeed {
         context: causality.kind === 'context' ? causality.context : undefined,
         retry: isRetry && requestId ? { requestId, mustFind: false } : undefined,
         asksWriteLevel: value === undefined,
+        asksAll: intent.purges,
       };
     }
     case 'touch':

@@ -148,7 +148,9 @@ describe.for(['siblings', 'last-write-wins', 'linearizable'])('%s', (policy) => 
     await cluster.inSync('k');
     await cluster.stop('n3');
     await cluster.put('n1', 'k', 'secret 3');
-    await cluster.delete('n1', 'k', { purge: true });
+    const purge = cluster.delete('n1', 'k', { purge: true });
+    // Only a linearizable bucket never reads from a single replica.
+    await (policy === 'linearizable' ? purge : expect(purge).rejects.toThrow('the purge was applied'));
     const repairs = cluster.hold(({ to, call }) => to === 'n3' && /^merge/.test(call.$case));
     await cluster.start('n3');
     const { replicas, merged } = await cluster.anyNode.diagnostic.inspectKey({ key, includeData: true });
@@ -217,6 +219,54 @@ describe.for(['siblings', 'last-write-wins', 'linearizable'])('%s', (policy) => 
     expect(await values('k')).toEqual(['deleted', 'deleted', 'a']);
     expect(previousState(await historyOf('k'))).toEqual({ kind: 'out-of-reach' });
   });
+});
+
+test.for(['siblings', 'last-write-wins'])(
+  '%s: no replica has a value once its purge has succeeded',
+  async (policy) => {
+    cluster = await SimulatedCluster.start({
+      buckets: [{ name: 'default', conflict_policy: policy, history: 9 }],
+    });
+    const purge = (number: number) => cluster.delete('n1', 'k', { purge: true, ...withId(number) });
+    await cluster.put('n1', 'k', 'secret 1', at('all'));
+    const merges = cluster.hold(({ to, call }) => to === 'n3' && /^merge/.test(call.$case));
+    await expect(purge(1)).rejects.toThrow('the purge was applied, but not every replica has confirmed it');
+    merges.release();
+    await purge(1);
+    expect(isOnDisk('k', 'secret')).toBe(false);
+
+    for (const [number, holder] of ['n2', 'n3'].entries()) {
+      const copies = cluster.hold(({ from, call }) => from === holder && /^merge/.test(call.$case));
+      await cluster.put(holder, 'k', 'secret on one replica', at('one'));
+      await purge(2 + number);
+      expect(isOnDisk('k', 'secret')).toBe(false);
+      copies.release();
+    }
+  },
+);
+
+test('the entry of an attached value expires with its lease, whichever write replaces it', async () => {
+  cluster = await SimulatedCluster.start({ buckets: [{ ...bank, history: 20 }] });
+  const { keyValue } = cluster.anyNode;
+  const { dot } = await cluster.put('n1', 'bank:lease', '', ttl(30));
+  const lease = { key: keyOf('bank:lease'), revision: dot?.counter ?? 0 };
+  const names = ['put', 'replaced', 'removed'];
+  await keyValue.transact({ mutations: names.map((name) => put(name, 'old')), lease, ...withId(1) });
+  await cluster.put('n2', 'bank:put', 'new');
+  await keyValue.transact({ mutations: [put('replaced', 'new'), remove('removed')], ...withGeneratedId(2) });
+  const histories = async () => [
+    await values('bank:put'),
+    await values('bank:replaced'),
+    await values('bank:removed'),
+  ];
+  await cluster.advance(20_000);
+  expect(await histories()).toEqual([
+    ['new', 'old'],
+    ['new', 'old'],
+    ['deleted', 'old'],
+  ]);
+  await cluster.advance(11_000);
+  expect(await histories()).toEqual([['new'], ['new'], ['deleted']]);
 });
 
 test('last-write-wins keeps the write that it discards, the time of a backdated one, and one that only hints hold', async () => {
