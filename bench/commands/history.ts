@@ -1,108 +1,99 @@
 /** `bench history` measures the cost of a history. It sends the same loads to two buckets of one cluster in turn. */
 
 import { join } from 'node:path';
-import { percent, whole } from '../report/format.ts';
-import { median } from '../report/median.ts';
-import { columnTable } from '../report/table.ts';
+import { whole } from '../report/format.ts';
+import { atLeast } from '../report/results.ts';
+import { alternating, pairedRatioOf } from '../report/rounds.ts';
+import { Scorecard } from '../report/scorecard.ts';
 import { notify, type Session, say } from '../session.ts';
+import type { Cluster } from '../targets/cluster.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
-import { fill, type LoadFigures, type LoadSpec, type LoadTimes, load, plainLoad } from './load.ts';
+import { type LoadFigures, type LoadTimes, loadFromHere, plainLoad } from './load.ts';
 
 export interface HistoryOptions extends LoadTimes {
   readonly rounds: number;
   readonly policies: readonly string[];
   readonly keys: number;
+  readonly sizes: readonly number[];
 }
 
 export const historyPolicies = ['siblings', 'last-write-wins', 'linearizable'] as const;
 const entries = 20;
-const sizes = [100, 10_000];
-const fillTimes = { warmUpMs: 0, windowMs: 5_000 };
+/** The shares of the rate that values of up to `targetBytesMax` must keep. */
+const targets = { get: 0.9, put: 0.6 };
+const targetBytesMax = 100;
 const mixes = { get: { read: 1 }, put: { update: 1 } };
+/** The unmeasured rounds before each comparison, in which V8 compiles its code. */
+const warmUpRounds = 3;
 
-/** Returns exit code 1 if a call failed. */
+/** Returns exit code 1 if a call failed or a target was missed. */
 export async function runHistory(session: Session, options: HistoryOptions): Promise<number> {
-  const { policies } = options;
-  const buckets = policies.flatMap((policy) => [
-    { name: `${policy}-plain`, conflict_policy: policy },
+  const buckets = options.policies.flatMap((policy) => [
     { name: `${policy}-history`, conflict_policy: policy, history: entries },
+    { name: `${policy}-plain`, conflict_policy: policy },
   ]);
   const directory = join(session.directory, 'history');
   const cluster = await session.own('kindred', () =>
     startKindred({ directory, engine: session.engine, buckets }),
   );
-  const results = [];
-  for (const valueBytes of sizes) {
-    // Filling the history of one key writes 8 MB to each replica if the values are large.
-    const keys = valueBytes > 1_000 ? Math.ceil(options.keys / 5) : options.keys;
-    const ofSize = [];
-    for (const policy of policies) {
-      const [plain, kept] = [`${policy}-plain`, `${policy}-history`];
-      const filled = {
+  const card = new Scorecard();
+  for (const valueBytes of options.sizes)
+    for (const policy of options.policies) await compare(cluster, card, { ...options, policy, valueBytes });
+  return await card.conclude(session, 'history', options);
+}
+
+async function compare(
+  cluster: Cluster,
+  card: Scorecard,
+  {
+    policy,
+    valueBytes,
+    ...options
+  }: HistoryOptions & { readonly policy: string; readonly valueBytes: number },
+): Promise<void> {
+  // Filling the history of one key writes 8 MB to each replica if the values are large.
+  const keys = valueBytes > 1_000 ? Math.ceil(options.keys / 10) : options.keys;
+  const buckets = [`${policy}-history`, `${policy}-plain`] as const;
+  let seed = 0;
+  const run = (operation: keyof typeof mixes, bucket: string): Promise<LoadFigures> =>
+    loadFromHere(
+      cluster,
+      {
+        ...plainLoad,
         target: 'kindred',
+        bucket,
         keys,
         valueBytes,
-        acceptsAnyLevel: policy !== 'linearizable',
-      } as const;
-      const specOf = (operation: keyof typeof mixes, bucket: string): LoadSpec => ({
-        ...plainLoad,
-        ...filled,
-        bucket,
+        seed: ++seed,
         mix: { shares: mixes[operation], distribution: 'uniform' },
         connections: cluster.endpoints.length,
         arrivals: { kind: 'closed', inFlight: 64 },
-      });
-      for (const bucket of [plain, kept]) await fill(cluster, { ...filled, bucket });
-      // Only a full history costs what it will cost later. The keys are random, so each gets twice as many puts on average.
-      for (let puts = 0, seed = 1; puts < 2 * entries * keys; seed++) {
-        const { operations, firstFailure } = await load(cluster, { ...specOf('put', kept), seed }, fillTimes);
-        if (operations === 0) throw new Error(`no put to ${kept} succeeded: ${firstFailure}`);
-        puts += operations;
-      }
-      for (const operation of ['get', 'put'] as const) {
-        const rounds: Record<string, LoadFigures>[] = [];
-        for (let round = 1; round <= options.rounds; round++) {
-          const figures: Record<string, LoadFigures> = {};
-          for (const bucket of round % 2 === 0 ? [kept, plain] : [plain, kept])
-            figures[bucket] = await load(cluster, specOf(operation, bucket), options);
-          rounds.push(figures);
-          notify(`${policy}, ${operation} of ${valueBytes} bytes: round ${round} of ${options.rounds}`);
-        }
-        const [without, withHistory] = [plain, kept].map((bucket) =>
-          rounds.map((round) => round[bucket] as LoadFigures),
-        );
-        ofSize.push({ policy, valueBytes, keys, operation, ...compared(without ?? [], withHistory ?? []) });
-      }
-    }
-    say(
-      `\n64 callers and ${whole(keys)} keys with history=${entries}; medians of ${options.rounds} rounds\n`,
+      },
+      options,
     );
-    const rows = ofSize.map(({ policy, operation, plain, kept, ratio, cpuRatio }) => [
-      policy,
-      `${operation}, ${whole(valueBytes)} bytes`,
-      whole(plain),
-      whole(kept),
-      percent(ratio),
-      percent(cpuRatio),
-    ]);
-    say(columnTable(['bucket', '', 'ops/s without', 'ops/s with', 'of the rate', 'of the CPU/op'], rows));
-    results.push(...ofSize);
+  notify(`${policy}: writing ${whole(keys)} keys of ${whole(valueBytes)} bytes`);
+  // Only a full history costs what it will cost later. The keys are random, so each gets half again as many puts on average. The other
+  // bucket gets enough to have vector clocks of the same length.
+  for (const bucket of buckets)
+    for (let puts = 0; puts < (bucket === buckets[0] ? 1.5 * entries : 10) * keys; ) {
+      const { operations, failures, firstFailure } = await run('put', bucket);
+      if (operations === 0 && failures > 0) throw new Error(`no put to ${bucket} succeeded: ${firstFailure}`);
+      puts += operations * (1 + options.warmUpMs / options.windowMs);
+    }
+  for (const operation of ['get', 'put'] as const) {
+    const name = `${policy}, ${operation}s of ${whole(valueBytes)} bytes`;
+    await alternating(buckets, warmUpRounds, (bucket) => run(operation, bucket));
+    const [kept = [], plain = []] = await alternating(buckets, options.rounds, (bucket) =>
+      run(operation, bucket),
+    );
+    const { value, detail } = pairedRatioOf('perSecond', kept, plain);
+    const what = `${name}: rate with history=${entries} / without`;
+    if (valueBytes <= targetBytesMax) card.add(atLeast(what, value, targets[operation], detail));
+    else say(`${what}: ${value.toFixed(2)} (${detail})`);
+    const runs = [...kept, ...plain].map(({ failures, firstFailure = '' }) => ({
+      failures,
+      firstError: firstFailure,
+    }));
+    card.expectNoErrors(name, runs);
   }
-  await session.keepResults('history', { options, results });
-  const failures = results.reduce((sum, result) => sum + result.failures, 0);
-  if (failures > 0) say(`${failures} calls failed`);
-  return failures === 0 ? 0 : 1;
-}
-
-/** Compares within each round, so that slow changes in the machine's speed cancel out. */
-function compared(plain: readonly LoadFigures[], kept: readonly LoadFigures[]) {
-  const ratioOf = (figure: (figures: LoadFigures) => number): number =>
-    median(kept.map((each, round) => figure(each) / figure(plain[round] as LoadFigures)));
-  return {
-    plain: median(plain.map(({ perSecond }) => perSecond)),
-    kept: median(kept.map(({ perSecond }) => perSecond)),
-    ratio: ratioOf(({ perSecond }) => perSecond),
-    cpuRatio: ratioOf(({ cpuMicros = Number.NaN }) => cpuMicros),
-    failures: [...plain, ...kept].reduce((sum, { failures }) => sum + failures, 0),
-  };
 }

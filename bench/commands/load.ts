@@ -2,6 +2,7 @@
 
 import { ConsistencyLevel, Durability } from '../../src/gen/kindred/v1/types.ts';
 import { type Driver, startDriver } from '../load/driver.ts';
+import { prepareLoad } from '../load/load-generator.ts';
 import { type LoadJob, type LoadSamples, txnOperations } from '../load/load-job.ts';
 import { epochMs, type Measurement, measurementOf } from '../measurement.ts';
 import { cpuPerSecond } from '../profiling/cpu-time.ts';
@@ -42,6 +43,21 @@ export async function loadTogether(
 ): Promise<readonly LoadFigures[]> {
   const drivers: Driver<LoadSamples>[] = [];
   for (const spec of specs) drivers.push(await openDriver(cluster, spec));
+  return await measured(cluster, drivers, times);
+}
+
+/** Like `load`, but the generator runs in this process. It stays compiled, and so suits many short windows. */
+export async function loadFromHere(cluster: Cluster, spec: LoadSpec, times: LoadTimes): Promise<LoadFigures> {
+  const run = await prepareLoad({ ...spec, kind: 'load', endpoints: cluster.endpoints });
+  const [figures] = await measured(cluster, [{ run }], times);
+  return figures as LoadFigures;
+}
+
+async function measured(
+  cluster: Cluster,
+  drivers: readonly Driver<LoadSamples>[],
+  times: LoadTimes,
+): Promise<readonly LoadFigures[]> {
   const fromMs = epochMs() + times.warmUpMs;
   const window = { fromMs, untilMs: fromMs + times.windowMs };
   const cpu = cpuPerSecond(cluster, window);
