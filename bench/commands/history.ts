@@ -52,7 +52,10 @@ async function compare(
   }: HistoryOptions & { readonly policy: string; readonly valueBytes: number },
 ): Promise<void> {
   // Filling the history of one key writes 8 MB to each replica if the values are large.
-  const keys = valueBytes > 1_000 ? Math.ceil(options.keys / 10) : options.keys;
+  const isLarge = valueBytes > 1_000;
+  const keys = isLarge ? Math.ceil(options.keys / 10) : options.keys;
+  // A put of a large history takes about as long as a usual window, so those puts get fewer and longer ones.
+  const stretches = { get: 1, put: isLarge ? 4 : 1 };
   const buckets = [`${policy}-history`, `${policy}-plain`] as const;
   let seed = 0;
   const run = (operation: keyof typeof mixes, bucket: string): Promise<LoadFigures> =>
@@ -69,7 +72,10 @@ async function compare(
         connections: cluster.endpoints.length,
         arrivals: { kind: 'closed', inFlight: 64 },
       },
-      options,
+      {
+        warmUpMs: options.warmUpMs * stretches[operation],
+        windowMs: options.windowMs * stretches[operation],
+      },
     );
   notify(`${policy}: writing ${whole(keys)} keys of ${whole(valueBytes)} bytes`);
   // Only a full history costs what it will cost later. The keys are random, so each gets half again as many puts on average. The other
@@ -82,10 +88,10 @@ async function compare(
     }
   for (const operation of ['get', 'put'] as const) {
     const name = `${policy}, ${operation}s of ${whole(valueBytes)} bytes`;
-    await alternating(buckets, warmUpRounds, (bucket) => run(operation, bucket));
-    const [kept = [], plain = []] = await alternating(buckets, options.rounds, (bucket) =>
-      run(operation, bucket),
-    );
+    const measure = (rounds: number): Promise<LoadFigures[][]> =>
+      alternating(buckets, Math.ceil(rounds / stretches[operation]), (bucket) => run(operation, bucket));
+    await measure(warmUpRounds);
+    const [kept = [], plain = []] = await measure(options.rounds);
     const { value, detail } = pairedRatioOf('perSecond', kept, plain);
     const what = `${name}: rate with history=${entries} / without`;
     if (valueBytes <= targetBytesMax) card.add(atLeast(what, value, targets[operation], detail));
