@@ -171,6 +171,10 @@ impl Merge<'_> {
                 for (name, value) in stored {
                     let value = match (base.get(name), result.get(name)) {
                         (Some(before), Some(after)) => self.values(value, before, after)?,
+                        // The type may omit an object while its known fields have their defaults.
+                        (None, Some(after)) if matches!(value, Json::Object(_)) => {
+                            self.values(value, &Json::Object(BTreeMap::new()), after)?
+                        }
                         (None, None) if (self.keeps)(name) => value.clone(),
                         _ => continue,
                     };
@@ -382,6 +386,21 @@ mod tests {
         let mut kept: Vec<serde_json::Value> = serde_json::from_str(&kept.unwrap()).unwrap();
         kept.sort_by_key(|item| item["id"].as_u64());
         assert_eq!(kept, stored.as_array().unwrap()[10..]);
+    }
+
+    #[test]
+    fn keeps_the_unknown_fields_of_an_object_that_the_type_omits() {
+        #[derive(serde::Serialize, serde::Deserialize)]
+        struct Order {
+            #[serde(skip_serializing_if = "is_unset")]
+            item: Item,
+        }
+        fn is_unset(item: &Item) -> bool {
+            item.id == 0
+        }
+        let stored = r#"{"item":{"id":0,"x":1}}"#;
+        let kept = updated(stored, |order: &mut Order| order.item.id = 5);
+        assert_eq!(kept.unwrap(), r#"{"item":{"id":5,"x":1}}"#);
     }
 
     #[test]

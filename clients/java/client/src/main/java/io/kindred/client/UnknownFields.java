@@ -156,6 +156,9 @@ final class UnknownFields {
       for (String name : stored.keySet()) {
         if (base.has(name) && result.has(name)) {
           result.add(name, merge(stored.get(name), base.get(name), result.get(name)));
+        } else if (result.has(name) && stored.get(name).isJsonObject()) {
+          // A type adapter may omit an object while its known fields have their defaults.
+          result.add(name, merge(stored.get(name), new JsonObject(), result.get(name)));
         } else if (!base.has(name) && !result.has(name) && keeps.test(name)) {
           result.add(name, stored.get(name));
         }

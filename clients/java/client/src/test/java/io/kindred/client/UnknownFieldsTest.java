@@ -2,7 +2,13 @@ package io.kindred.client;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
+import com.google.gson.JsonElement;
+import com.google.gson.JsonNull;
+import com.google.gson.JsonSerializationContext;
+import com.google.gson.JsonSerializer;
+import com.google.gson.annotations.JsonAdapter;
 import com.google.gson.reflect.TypeToken;
+import java.lang.reflect.Type;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
@@ -17,6 +23,18 @@ class UnknownFieldsTest {
   }
 
   private record Item(int id) {}
+
+  private static final class Order {
+    @JsonAdapter(OmitsUnset.class)
+    private Item item;
+  }
+
+  private static final class OmitsUnset implements JsonSerializer<Item> {
+    @Override
+    public JsonElement serialize(Item item, Type type, JsonSerializationContext context) {
+      return item.id() == 0 ? JsonNull.INSTANCE : context.serialize(item);
+    }
+  }
 
   private static <T> String updated(TypeToken<T> type, String json, Consumer<T> change) {
     ValueCodec<T> codec = ValueCodec.json(type);
@@ -42,6 +60,13 @@ class UnknownFieldsTest {
     assertEquals("[{'id':2},{'id':1,'x':1}]", items(Collections::reverse));
     assertEquals("[{'id':2}]", items(all -> all.remove(0)));
     assertEquals("FAILED_PRECONDITION", items(all -> all.add(new Item(all.remove(0).id() + 2))));
+  }
+
+  @Test
+  void keepsTheUnknownFieldsOfAnObjectThatTheTypeOmits() {
+    TypeToken<Order> type = TypeToken.get(Order.class);
+    String kept = updated(type, "{'item':{'id':0,'x':1}}", order -> order.item = new Item(5));
+    assertEquals("{'item':{'id':5,'x':1}}", kept);
   }
 
   @Test
