@@ -47,7 +47,10 @@ type operation struct {
 	batchable bool
 	// lease is true for the renewal or release of a lock, which nothing in the client may delay.
 	lease bool
-	start startDeadline
+	// takesLock is true for the put that acquires a lock. It never waits in a callWindow, because the lease counts from
+	// before the wait.
+	takesLock bool
+	start     startDeadline
 }
 
 // attempts holds the retry state of one operation.
@@ -60,6 +63,7 @@ type attempts struct {
 	// endpoint is the target of the last attempt. The next attempt avoids it.
 	endpoint *endpoint
 	slot     windowSlot
+	time     timeLimit
 	// origin is the first endpoint that may have applied an operation that stays in its region.
 	origin *endpoint
 	// unknown is true if any attempt may have been applied. It stays true even if a later attempt is rejected.
@@ -177,18 +181,23 @@ func (c *Client) newAttempts(op *operation) *attempts {
 
 // run is like attempt, but takes the operation's retry state.
 func (c *Client) run(ctx context.Context, a *attempts, once func(ctx context.Context, a *attempts) (sent bool, err error)) error {
-	deadline := time.Now().Add(c.options.timeout)
+	a.time = timeLimit{time.Now().Add(c.options.timeout), c.options.grace}
 	if err := c.checkStart(ctx, a); err != nil {
 		return err
 	}
 	caller := c.options.traced(ctx)
-	ctx, cancel := context.WithDeadline(caller, deadline)
+	ctx, cancel := context.WithDeadline(caller, a.time.deadline)
 	defer cancel()
 	defer a.slot.release()
 	for {
 		c.choose(ctx, a)
-		if err := c.enterWindow(ctx, a); err != nil {
+		grace := a.time.grace
+		if err := c.enterWindow(caller, a); err != nil {
 			return err
+		}
+		if a.time.grace != grace {
+			ctx, cancel = context.WithDeadline(caller, a.time.deadline)
+			defer cancel()
 		}
 		flight := a.newFlight(ctx, c.monitor, cancel)
 		c.monitor.begin(flight)
@@ -199,7 +208,7 @@ func (c *Client) run(ctx context.Context, a *attempts, once func(ctx context.Con
 		}
 		if flight.abandoned {
 			// The attempts share one context until the monitor cancels it, which saves an allocation for most calls.
-			ctx, cancel = context.WithDeadline(caller, deadline)
+			ctx, cancel = context.WithDeadline(caller, a.time.deadline)
 			defer cancel()
 		}
 		if err := c.backOff(ctx, a, failureOf(err, sent), flight.abandoned); err != nil {

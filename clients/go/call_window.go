@@ -14,6 +14,9 @@ const (
 	// windowStuck is how long calls may wait without any call ending. The calls in flight then stop counting, so that
 	// stuck calls can't block the endpoint.
 	windowStuck = time.Second
+	// windowGrace is how far the wait may extend the default timeout. It bounds the queue of a program that is always
+	// faster than its cluster.
+	windowGrace = time.Minute
 
 	// A call whose values are larger than smallBytesMax waits in a second window, which counts bytes.
 	smallBytesMax    = 4 << 10
@@ -32,11 +35,12 @@ type callWindow struct {
 	mu sync.Mutex
 	// weight counts the calls that entered in the current generation, which ends when the window gives up on stuck calls.
 	weight, generation int
-	// lastTook is the duration of the last successful call.
-	lastTook time.Duration
-	probing  bool
-	waiting  list.List
-	timer    *time.Timer
+	// lastTook and succeededAt are the duration and the end of the last successful call.
+	lastTook    time.Duration
+	succeededAt time.Time
+	probing     bool
+	waiting     list.List
+	timer       *time.Timer
 }
 
 // A windowSlot is a call's place among those in flight. The zero value holds none.
@@ -46,11 +50,30 @@ type windowSlot struct {
 	enteredAt          time.Time
 }
 
-type windowWaiter struct {
+// A timeLimit is the end of the client's timeout for one operation. Waiting in a window can move it by up to grace.
+type timeLimit struct {
 	deadline time.Time
-	timeout  time.Duration
-	weight   int
+	grace    time.Duration
+}
+
+type windowWaiter struct {
+	ctx   context.Context
+	limit *timeLimit
+	// since is the start of the wait that hasn't extended the limit yet.
+	since   time.Time
+	timeout time.Duration
+	weight  int
+	// place is nil once the window has taken the call from its queue.
+	place    *list.Element
 	admitted chan windowSlot
+}
+
+// left returns the time until the limit or the caller's own deadline, whichever comes first.
+func (w *windowWaiter) left(now time.Time) time.Duration {
+	if deadline, ok := w.ctx.Deadline(); ok && deadline.Before(w.limit.deadline) {
+		return deadline.Sub(now)
+	}
+	return w.limit.deadline.Sub(now)
 }
 
 func (w *callWindow) hasRoom(weight int) bool {
@@ -62,36 +85,80 @@ func (w *callWindow) take(weight int, now time.Time) windowSlot {
 	return windowSlot{w, w.generation, weight, now}
 }
 
-// enter waits for a slot, or until ctx is done. The caller must release the slot in either case.
-func (w *callWindow) enter(ctx context.Context, weight int) (slot windowSlot, waited bool) {
-	now := time.Now()
+// tryEnter returns the zero slot if the call must wait.
+func (w *callWindow) tryEnter(weight int) windowSlot {
 	w.mu.Lock()
-	if w.waiting.Len() == 0 && w.hasRoom(weight) {
-		defer w.mu.Unlock()
-		return w.take(weight, now), false
+	defer w.mu.Unlock()
+	if w.waiting.Len() > 0 || !w.hasRoom(weight) {
+		return windowSlot{}
 	}
-	deadline, _ := ctx.Deadline()
-	waiter := &windowWaiter{deadline, deadline.Sub(now), weight, make(chan windowSlot, 1)}
-	place := w.waiting.PushBack(waiter)
+	return w.take(weight, time.Now())
+}
+
+// wait waits for a slot until ctx is done or the limit has passed, and extends the limit. The caller must release the
+// slot even if there is an error.
+func (w *callWindow) wait(ctx context.Context, weight int, limit *timeLimit) (windowSlot, error) {
+	now := time.Now()
+	waiter := &windowWaiter{ctx: ctx, limit: limit, since: now, weight: weight, admitted: make(chan windowSlot, 1)}
+	waiter.timeout = waiter.left(now)
+	timer := time.NewTimer(limit.deadline.Sub(now))
+	defer timer.Stop()
+	w.mu.Lock()
+	waiter.place = w.waiting.PushBack(waiter)
 	if w.timer == nil && w.stuck > 0 {
 		w.timer = time.AfterFunc(w.stuck, w.forgetStuck)
-	} else if w.timer != nil && w.waiting.Len() == 1 {
-		w.timer.Reset(w.stuck)
+	}
+	if w.waiting.Len() == 1 {
+		w.admit() // A call may have ended since tryEnter.
 	}
 	w.mu.Unlock()
-	select {
-	case slot = <-waiter.admitted:
-	case <-ctx.Done():
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.waiting.Remove(place)
-		if len(waiter.admitted) > 0 {
-			slot = <-waiter.admitted
-		} else if weight > 1 {
-			w.admit() // A lighter call may fit.
+	for {
+		select {
+		case slot := <-waiter.admitted:
+			if !time.Now().Before(limit.deadline) {
+				return slot, cmp.Or(ctx.Err(), context.DeadlineExceeded)
+			}
+			return slot, ctx.Err()
+		case <-ctx.Done():
+			return w.giveUp(waiter), ctx.Err()
+		case <-timer.C:
 		}
+		w.mu.Lock()
+		w.extend(waiter)
+		left := time.Until(limit.deadline)
+		w.mu.Unlock()
+		if left <= 0 {
+			return w.giveUp(waiter), context.DeadlineExceeded
+		}
+		timer.Reset(left)
 	}
-	return slot, true
+}
+
+// giveUp ends a wait, and returns the waiter's slot if it has just got one.
+func (w *callWindow) giveUp(waiter *windowWaiter) windowSlot {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(waiter.admitted) > 0 {
+		return <-waiter.admitted
+	}
+	if waiter.place != nil {
+		w.waiting.Remove(waiter.place)
+	}
+	if waiter.weight > 1 {
+		w.admit() // A lighter call may fit.
+	}
+	return windowSlot{}
+}
+
+// extend moves a queued call's deadline by its wait, but only up to the last success, so a call behind stuck calls still
+// times out. The caller must hold w.mu.
+func (w *callWindow) extend(waiter *windowWaiter) {
+	if waiter.place == nil || !w.succeededAt.After(waiter.since) {
+		return
+	}
+	by := min(w.succeededAt.Sub(waiter.since), waiter.limit.grace)
+	*waiter.limit = timeLimit{waiter.limit.deadline.Add(by), waiter.limit.grace - by}
+	waiter.since = w.succeededAt
 }
 
 // release frees the slot, unless it is already free.
@@ -107,7 +174,8 @@ func (s *windowSlot) finish(succeeded bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if succeeded {
-		w.lastTook = time.Since(s.enteredAt)
+		w.succeededAt = time.Now()
+		w.lastTook = w.succeededAt.Sub(s.enteredAt)
 	}
 	if s.generation == w.generation {
 		w.weight -= s.weight
@@ -148,8 +216,10 @@ func (w *callWindow) admit() {
 	}
 	for now := time.Now(); w.waiting.Len() > 0 && w.hasRoom(w.waiting.Front().Value.(*windowWaiter).weight); {
 		waiter := w.waiting.Remove(w.waiting.Front()).(*windowWaiter)
+		w.extend(waiter)
+		waiter.place = nil
 		// A call with less time left would probably end with an unknown outcome, so it times out here instead.
-		if waiter.deadline.Sub(now) >= max(waiter.timeout/10, min(2*w.lastTook, waiter.timeout/2)) {
+		if waiter.left(now) >= max(waiter.timeout/10, min(2*w.lastTook, waiter.timeout/2)) {
 			waiter.admitted <- w.take(waiter.weight, now)
 		}
 	}
@@ -169,29 +239,33 @@ func (a *attempts) window() (*callWindow, int) {
 }
 
 // enterWindow waits until an attempt's endpoint has room for it. If the endpoint fails during the wait, the attempt moves
-// to another one. It moves only once, because every endpoint may have failed.
+// to another one. It moves only once, because every endpoint may have failed. ctx must not include the client's timeout.
 func (c *Client) enterWindow(ctx context.Context, a *attempts) error {
 	for moved := false; ; moved = true {
 		window, weight := a.window()
 		if window == nil {
 			return nil
 		}
-		e, waited := a.endpoint, false
-		if a.slot, waited = window.enter(ctx, weight); !waited {
+		if a.slot = window.tryEnter(weight); a.slot.window != nil || a.op.takesLock {
 			return nil
 		}
-		if ended := cmp.Or(ctx.Err(), c.closedError()); ended != nil && a.count > 1 {
+		var err error
+		a.slot, err = window.wait(ctx, weight, &a.time)
+		if ended := cmp.Or(err, c.closedError()); ended != nil && a.count > 1 {
 			// An earlier attempt may have been applied.
 			return a.failed(failure{code: codeOf(ended), message: ended.Error()}, ended)
 		} else if ended != nil {
 			return notStarted(a.op, codeOf(ended), ended)
 		}
+		e := a.endpoint
 		hasLostStream := e.batcher != nil && e.batcher.hasLostStream()
 		if moved || e.health.mayLead() && rankOf(e.state()) < worstRank && c.regions.allows(e) && !hasLostStream {
 			return nil
 		}
 		a.slot.release()
 		a.count--
-		c.choose(ctx, a)
+		choosing, cancel := context.WithDeadline(ctx, a.time.deadline)
+		c.choose(choosing, a)
+		cancel()
 	}
 }

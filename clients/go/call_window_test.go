@@ -16,10 +16,36 @@ import (
 func (w *callWindow) fill(t *testing.T) (slots []windowSlot) {
 	w.limit, w.stuck = batchedCallsMax, time.Hour
 	for range batchedCallsMax {
-		slot, _ := w.enter(t.Context(), 1)
-		slots = append(slots, slot)
+		slots = append(slots, w.tryEnter(1))
 	}
 	return slots
+}
+
+func TestSuccessesExtendTheLimitOfAWaitingCall(t *testing.T) {
+	for _, c := range []struct {
+		successes                  int
+		grace, callerTimeout, want time.Duration
+	}{
+		{5, time.Minute, time.Hour, 15 * time.Second},
+		{40, time.Minute, time.Hour, 65 * time.Second},
+		{0, time.Minute, time.Hour, 5 * time.Second},
+		{40, 0, time.Hour, 5 * time.Second},
+		{40, time.Minute, 9 * time.Second, 9 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var window callWindow
+			for i, slot := range window.fill(t)[:c.successes] {
+				defer time.AfterFunc(time.Duration(i+1)*2*time.Second, func() { slot.finish(true) }).Stop()
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), c.callerTimeout)
+			defer cancel()
+			began := time.Now()
+			_, err := window.wait(ctx, batchedCallsMax, &timeLimit{began.Add(5 * time.Second), c.grace})
+			if took := time.Since(began); took != c.want || !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("%+v: the wait ended after %v with %v", c, took, err)
+			}
+		})
+	}
 }
 
 func TestWindowAdmitsTheOldestCallThatHasTimeLeft(t *testing.T) {
@@ -31,7 +57,7 @@ func TestWindowAdmitsTheOldestCallThatHasTimeLeft(t *testing.T) {
 			calls.Go(func() {
 				ctx, cancel := context.WithTimeout(t.Context(), timeout)
 				defer cancel()
-				if slot, _ := window.enter(ctx, 1); slot.window != nil {
+				if slot, _ := window.wait(ctx, 1, &timeLimit{deadline: time.Now().Add(time.Hour)}); slot.window != nil {
 					admitted <- timeout
 				}
 			})

@@ -60,7 +60,7 @@ type Client struct {
 // The client connects in the background, so NewClient succeeds even if nodes are down. Call [Client.Close] when you are
 // done with the client.
 func NewClient(endpoints []string, opts ...Option) (*Client, error) {
-	o := options{timeout: defaultTimeout, attempts: defaultAttempts, updateAttempts: math.MaxInt}
+	o := options{timeout: defaultTimeout, grace: windowGrace, attempts: defaultAttempts, updateAttempts: math.MaxInt}
 	for _, opt := range opts {
 		opt(&o)
 	}
@@ -196,7 +196,9 @@ func (c *Client) observe(topologyEpoch uint64) {
 type Option func(*options)
 
 type options struct {
-	timeout        time.Duration
+	timeout time.Duration
+	// grace is how far waiting in a callWindow may extend the timeout.
+	grace          time.Duration
 	attempts       int
 	updateAttempts int
 	tls            *tls.Config
@@ -217,10 +219,10 @@ type options struct {
 }
 
 // WithTimeout limits the total time of each operation, including retries. If the operation's context has an earlier
-// deadline, that deadline applies. The default is 5 seconds. The server caps timeouts at its own limit, which is 10
-// seconds by default.
+// deadline, that deadline applies. The default is 5 seconds, plus up to a minute in which the call waits for the
+// client's other calls to succeed. The server caps timeouts at its own limit, which is 10 seconds by default.
 func WithTimeout(timeout time.Duration) Option {
-	return func(o *options) { o.timeout = timeout }
+	return func(o *options) { o.timeout, o.grace = timeout, 0 }
 }
 
 // WithAttempts sets the maximum number of attempts per operation. The default is 4, and 1 disables retries.

@@ -191,6 +191,21 @@ func (es *endpoints) active() []*endpoint {
 	return active
 }
 
+// connectForRenewals opens the connections for a lock's renewals in advance, because a node that is busy with a burst is
+// slow to accept one.
+func (es *endpoints) connectForRenewals() {
+	for _, e := range es.active() {
+		if !e.usable() {
+			continue
+		}
+		// The first renewal reports an error.
+		if conn, release, err := e.leases.acquire(); err == nil {
+			conn.Connect()
+			release()
+		}
+	}
+}
+
 func dialAll(addresses []string, o *options) (*endpoints, error) {
 	es := &endpoints{batches: o.batches(), cluster: o.cluster}
 	es.watchCursor.Store(uint32(rand.Int32()))

@@ -217,6 +217,9 @@ func unaryWrite[Request, Response any](
 	a, isTransaction := c.newAttempts(op), false
 	a.op.allowResending(request)
 	a.op.lease = isLeaseCall(request)
+	if put, ok := any(request).(*kindredv1.PutRequest); ok {
+		a.op.takesLock = put.WaiterId != nil
+	}
 	switch any(request).(type) {
 	case *kindredv1.GetRequest, *kindredv1.PutRequest, *kindredv1.DeleteRequest, *kindredv1.UpdateRequest:
 		a.op.batchable = !a.op.lease

@@ -288,6 +288,7 @@ func (a *acquisition) try(ctx context.Context) (*Lock, *CompareResult, error) {
 	if o.fixed {
 		go l.expire()
 	} else {
+		c.endpoints.connectForRenewals()
 		// A slow renewal may still succeed, so it isn't canceled. If it takes too long, a second one starts alongside it.
 		go l.keepAlive(l.ttl * 3 / 10)
 		go l.keepAlive(l.ttl * 6 / 10)

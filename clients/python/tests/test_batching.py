@@ -11,6 +11,7 @@ import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar
+from types import SimpleNamespace
 from typing import Any
 
 import grpc
@@ -29,6 +30,7 @@ from kindred import (
     Reason,
     _batching,
     _call_window,
+    _pacer,
 )
 from kindred.v1 import kv_pb2, types_pb2
 
@@ -328,15 +330,8 @@ async def test_unsuitable_calls_stay_unary(node: BatchingNode, busy: Any) -> Non
 
 async def fill_window(client: Any) -> tuple[Any, list[Any]]:
     window = batchers(client)[0].window
-    slots: list[Any] = []
-
-    def has_filled_wide_window() -> bool:
-        slots.extend(iter(window.try_enter, None))
-        return len(slots) > _call_window.CALLS_MAX // 2
-
-    # The thread that ended the probe may not have widened the window yet.
-    await until(has_filled_wide_window)
-    return window, slots
+    window.set_probing(False)
+    return window, list(iter(window.try_enter, None))
 
 
 async def test_waiting_calls_go_out_oldest_first(node: BatchingNode, busy: Any) -> None:
@@ -379,6 +374,44 @@ async def test_window_skips_a_call_that_has_little_time_left() -> None:
     window.leave(slots[0])
     assert late.slot is None
     assert patient.slot is not None
+
+
+def test_window_extends_a_timeout_by_the_wait_up_to_the_last_success(monkeypatch: pytest.MonkeyPatch) -> None:
+    now = 0.0
+    monkeypatch.setattr(_call_window, "time", SimpleNamespace(monotonic=lambda: now))
+    window = _call_window.CallWindow(3)
+    slots = list(iter(window.try_enter, None))
+    waiters = [window.wait(5, lambda: None, 3, grace) for grace in (0, 2, 60)]
+    now = 3.0
+    window.leave(slots[0], succeeded=True)
+    now = 4.0
+    window.leave(slots[1])
+    assert [window.time_left(each) for each in waiters] == [1, 3, 4]
+
+
+def test_window_follows_the_speed_of_its_calls(monkeypatch: pytest.MonkeyPatch) -> None:
+    now = 0.0
+    monkeypatch.setattr(_call_window, "time", SimpleNamespace(monotonic=lambda: now))
+    window = _call_window.CallWindow()
+    window.set_probing(True)
+    slots = list(iter(window.try_enter, None))
+    window.widen_gradually()
+    window.leave(slots[0], succeeded=True)
+    window.leave(slots[1])
+    assert len(list(iter(window.try_enter, None))) == 3
+    now = 0.6
+    for slow in slots[2:4]:
+        window.leave(slow, succeeded=True)
+    assert len(list(iter(window.try_enter, None))) == 1
+
+
+async def test_a_burst_starts_over_several_iterations() -> None:
+    pacer = _pacer.Pacer()
+    waits = [asyncio.create_task(pacer.wait()) for _ in range(10 * _pacer.STARTS_PER_ITERATION)]
+    await waits[0]
+    waits[-1].cancel()
+    assert not waits[-2].done()
+    await asyncio.gather(*waits[:-1])
 
 
 def test_window_counts_bytes_and_keeps_the_order() -> None:
@@ -426,7 +459,7 @@ async def test_waiting_call_leaves_a_paused_node_only_if_it_has_served_streams(
         assert len(node.received) == expected
 
 
-@pytest.mark.parametrize(("limit", "value"), [("STALL_S", -1), ("CALLS_MAX", 1)])
+@pytest.mark.parametrize(("limit", "value"), [("STALL_S", -math.inf), ("CALLS_MAX", 1)])
 async def test_calls_avoid_a_backlog(
     node: BatchingNode, busy: Any, monkeypatch: pytest.MonkeyPatch, limit: str, value: int
 ) -> None:

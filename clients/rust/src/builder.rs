@@ -40,6 +40,7 @@ use crate::{Client, ReadOptions, WriteOptions, environment, request};
 pub struct ClientBuilder {
     endpoints: Vec<String>,
     timeout: Duration,
+    grace: Duration,
     attempts: u32,
     update_attempts: u32,
     read: ReadOptions,
@@ -104,6 +105,7 @@ impl ClientBuilder {
         Self {
             endpoints,
             timeout: Duration::from_secs(5),
+            grace: crate::call_window::GRACE,
             attempts: 4,
             update_attempts: u32::MAX,
             read: ReadOptions::new(),
@@ -121,10 +123,10 @@ impl ClientBuilder {
         }
     }
 
-    /// Sets the time limit for an operation, including all retries. The default is 5 seconds. The server spends at most
-    /// 10 seconds on one attempt.
+    /// Sets the time limit for an operation, including all retries. The default is 5 seconds, plus up to a minute in
+    /// which the call waits for the client's other calls to succeed. The server spends at most 10 seconds on one attempt.
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.timeout = timeout;
+        (self.timeout, self.grace) = (timeout, Duration::ZERO);
         self
     }
 
@@ -326,6 +328,7 @@ impl ClientBuilder {
                 read: self.read,
                 write: self.write,
                 timeout: self.timeout,
+                grace: self.grace,
                 attempts: self.attempts,
                 update_attempts: self.update_attempts,
                 updates: UpdateQueue::default(),

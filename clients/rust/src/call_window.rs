@@ -10,6 +10,11 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::batcher::CALLS_MAX;
 use crate::batcher_stream::lock;
+use crate::retry::Budget;
+
+/// How far the wait may extend the default timeout. It bounds the queue of a program that is always faster than its
+/// cluster.
+pub(crate) const GRACE: Duration = Duration::from_secs(60);
 
 /// Until the endpoint has served a stream, each call that leaves the window is unary.
 const PROBING_CALLS_MAX: usize = 64;
@@ -35,8 +40,9 @@ struct State {
     waiting: BTreeMap<u64, Waiting>,
     last_number: u64,
     progress_at: Instant,
-    /// The duration of the last successful call.
+    /// The duration and the end of the last successful call.
     last_duration: Duration,
+    succeeded_at: Instant,
     /// `None` for large calls, which can take long on a narrow link.
     stuck: Option<Duration>,
     is_watched: bool,
@@ -44,9 +50,30 @@ struct State {
 
 struct Waiting {
     weight: usize,
-    deadline: Instant,
-    timeout: Duration,
-    admitted: oneshot::Sender<u64>,
+    budget: Budget,
+    queued_at: Instant,
+    admitted: oneshot::Sender<Admission>,
+}
+
+impl Waiting {
+    /// Returns the budget, extended by the wait. Only the wait up to the last success counts, so a call behind stuck
+    /// calls still times out.
+    fn extended(&self, succeeded_at: Instant) -> Budget {
+        let waited = succeeded_at.saturating_duration_since(self.queued_at);
+        let by = waited.min(self.budget.grace);
+        Budget {
+            deadline: self.budget.deadline + by,
+            grace: self.budget.grace.saturating_sub(by),
+            ..self.budget
+        }
+    }
+}
+
+/// What a call gets when it leaves the queue.
+struct Admission {
+    budget: Budget,
+    /// The generation of its slot, or `None` if it has too little time left to be sent.
+    generation: Option<u64>,
 }
 
 impl State {
@@ -63,10 +90,12 @@ impl State {
             && let Some((_, call)) = self.waiting.pop_first()
         {
             // A call that has less time left would probably end with an unknown outcome.
-            let needed = (2 * self.last_duration).clamp(call.timeout / 10, call.timeout / 2);
-            if self.progress_at + needed < call.deadline
-                && call.admitted.send(self.generation).is_ok()
-            {
+            let timeout = call.budget.deadline.duration_since(call.queued_at);
+            let needed = (2 * self.last_duration).clamp(timeout / 10, timeout / 2);
+            let budget = call.extended(self.succeeded_at);
+            let has_time = self.progress_at + needed < budget.deadline;
+            let generation = has_time.then_some(self.generation);
+            if call.admitted.send(Admission { budget, generation }).is_ok() && has_time {
                 self.weight += call.weight;
             }
         }
@@ -99,7 +128,8 @@ impl Drop for Slot {
     fn drop(&mut self) {
         let mut state = lock(&self.window.0);
         if self.has_succeeded {
-            state.last_duration = self.entered_at.elapsed();
+            state.succeeded_at = Instant::now();
+            state.last_duration = state.succeeded_at - self.entered_at;
         }
         state.release(self.generation, self.weight);
     }
@@ -109,14 +139,14 @@ struct Waiter<'a> {
     window: &'a CallWindow,
     number: u64,
     weight: usize,
-    admitted: oneshot::Receiver<u64>,
+    admitted: oneshot::Receiver<Admission>,
 }
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
         let mut state = lock(&self.window.0);
         state.waiting.remove(&self.number);
-        if let Ok(generation) = self.admitted.try_recv() {
+        if let Some(generation) = self.admitted.try_recv().ok().and_then(|it| it.generation) {
             state.release(generation, self.weight);
         }
     }
@@ -143,6 +173,7 @@ impl CallWindow {
             last_number: 0,
             progress_at: Instant::now(),
             last_duration: Duration::ZERO,
+            succeeded_at: Instant::now(),
             stuck,
             is_watched: false,
         })))
@@ -158,15 +189,29 @@ impl CallWindow {
         })
     }
 
-    /// Waits for a slot. Returns `None` at the deadline.
-    pub(crate) async fn wait(&self, weight: usize, deadline: Instant) -> Option<Slot> {
-        let mut waiter = self.queue(weight, deadline);
-        if let Ok(Ok(generation)) = timeout_at(deadline, &mut waiter.admitted).await {
-            let slot = self.slot(generation, waiter.weight);
-            return (Instant::now() < deadline).then_some(slot);
-        }
-        sleep_until(deadline).await;
-        None
+    /// Waits for a slot, and extends the budget. Returns `None` at the deadline.
+    pub(crate) async fn wait(&self, weight: usize, budget: &mut Budget) -> Option<Slot> {
+        let mut waiter = self.queue(weight, *budget);
+        let admission = loop {
+            if let Ok(admission) = timeout_at(budget.deadline, &mut waiter.admitted).await {
+                break admission.ok()?;
+            }
+            // A call that has left the queue gets its admission in the next round.
+            let state = lock(&self.0);
+            if let Some(call) = state.waiting.get(&waiter.number) {
+                *budget = call.extended(state.succeeded_at);
+                if budget.deadline <= Instant::now() {
+                    return None;
+                }
+            }
+        };
+        *budget = admission.budget;
+        let Some(generation) = admission.generation else {
+            sleep_until(budget.deadline).await;
+            return None;
+        };
+        let slot = self.slot(generation, waiter.weight);
+        (Instant::now() < budget.deadline).then_some(slot)
     }
 
     fn slot(&self, generation: u64, weight: usize) -> Slot {
@@ -199,7 +244,7 @@ impl CallWindow {
         lock(&self.0).stuck = Some(stuck);
     }
 
-    fn queue(&self, weight: usize, deadline: Instant) -> Waiter<'_> {
+    fn queue(&self, weight: usize, budget: Budget) -> Waiter<'_> {
         let (sender, admitted) = oneshot::channel();
         let now = Instant::now();
         let mut state = lock(&self.0);
@@ -210,8 +255,8 @@ impl CallWindow {
         let (number, weight) = (state.last_number, weight.max(state.weight_min));
         let call = Waiting {
             weight,
-            deadline,
-            timeout: deadline.saturating_duration_since(now),
+            budget,
+            queued_at: now,
             admitted: sender,
         };
         state.waiting.insert(number, call);
@@ -253,13 +298,45 @@ impl CallWindow {
 mod tests {
     use super::*;
 
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    fn budget(grace: Duration) -> Budget {
+        Budget {
+            attempts: 1,
+            deadline: Instant::now() + HOUR,
+            grace,
+        }
+    }
+
+    #[tokio::test]
+    async fn extends_a_deadline_by_the_wait_up_to_the_last_success() {
+        let (none, minute) = (Duration::ZERO, Duration::from_secs(60));
+        for (grace, succeeded_after, extension) in [
+            (HOUR, minute, minute),
+            (minute, HOUR, minute),
+            (none, HOUR, none),
+            (HOUR, none, none),
+        ] {
+            let window = CallWindow::for_large_calls();
+            let failing = window.try_enter(LARGE_BYTES_MAX).unwrap();
+            let before = budget(grace);
+            let mut waiter = window.queue(1, before);
+            let queued_at = lock(&window.0).waiting[&waiter.number].queued_at;
+            lock(&window.0).succeeded_at = queued_at + succeeded_after;
+            drop(failing);
+            let after = waiter.admitted.try_recv().unwrap().budget;
+            assert_eq!(after.deadline, before.deadline + extension);
+            assert_eq!(after.grace + extension, grace);
+        }
+    }
+
     #[tokio::test]
     async fn admits_large_calls_by_their_bytes_in_order() {
         let window = CallWindow::for_large_calls();
-        let deadline = Instant::now() + Duration::from_secs(3600);
+        let budget = budget(Duration::ZERO);
         let huge = window.try_enter(2 * LARGE_BYTES_MAX).unwrap();
-        let mut first = window.queue(LARGE_BYTES_MAX - LARGE_BYTES_MIN, deadline);
-        let (mut second, mut third) = (window.queue(1, deadline), window.queue(1, deadline));
+        let mut first = window.queue(LARGE_BYTES_MAX - LARGE_BYTES_MIN, budget);
+        let (mut second, mut third) = (window.queue(1, budget), window.queue(1, budget));
         assert!(first.admitted.try_recv().is_err());
         drop(huge);
         assert!(first.admitted.try_recv().is_ok() && second.admitted.try_recv().is_ok());

@@ -65,6 +65,7 @@ pub(crate) struct Inner {
     pub(crate) read: ReadOptions,
     pub(crate) write: WriteOptions,
     pub(crate) timeout: Duration,
+    pub(crate) grace: Duration,
     pub(crate) attempts: u32,
     pub(crate) update_attempts: u32,
     pub(crate) updates: UpdateQueue,
@@ -454,6 +455,7 @@ impl Inner {
         Budget {
             attempts: self.attempts,
             deadline: Instant::now() + self.timeout,
+            grace: self.grace,
         }
     }
 }

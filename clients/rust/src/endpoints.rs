@@ -279,6 +279,14 @@ impl Endpoints {
         self.allowed().map(|one| one.address.as_str())
     }
 
+    /// Opens the connections for a lock's renewals in advance, because a node that is busy with a burst is slow to
+    /// accept one.
+    pub(crate) fn connect_for_renewals(&self) {
+        for endpoint in self.active().iter().filter(|one| one.is_usable()) {
+            endpoint.leases.prepare();
+        }
+    }
+
     /// Returns true if enough calls are in flight, counting the next one, that one endpoint could batch them.
     pub(crate) fn are_busy(&self) -> bool {
         let in_flight = self.given.iter().map(|one| one.batcher.in_flight());

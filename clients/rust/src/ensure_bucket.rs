@@ -205,6 +205,7 @@ impl EnsureBucket {
             let budget = Budget {
                 attempts: 1,
                 deadline,
+                grace: Duration::ZERO,
             };
             let Err(error) =
                 retry::run(Kind::Write, budget, &inner.endpoints(), None, create).await

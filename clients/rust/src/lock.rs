@@ -281,6 +281,9 @@ impl Acquire {
         let revision = taken.revision.unwrap_or_default();
         let following = Following::start(&self.client, &self.bucket);
         let (kept, is_renewed) = (Arc::clone(&held), self.is_renewed);
+        if is_renewed {
+            self.client.inner.endpoints().connect_for_renewals();
+        }
         let renewer = tokio::spawn(async move {
             let _following = following;
             if is_renewed {

@@ -74,10 +74,19 @@ pub trait Request: Clone + Send + Sync + 'static {
 pub enum Sharing {
     /// The call may be batched.
     Stream,
+    /// The call acquires a lock. It may be batched, but never waits in a window, because the lease counts from before
+    /// the wait.
+    StreamAtOnce,
     /// The call is unary.
     Connection,
     /// The call renews or releases a lock, so it never waits behind other calls.
     Nothing,
+}
+
+impl Sharing {
+    pub(crate) fn may_batch(self) -> bool {
+        matches!(self, Self::Stream | Self::StreamAtOnce)
+    }
 }
 
 /// The result of a single-key operation.
@@ -240,6 +249,13 @@ impl Request for proto::PutRequest {
 
     fn value_bytes(&self) -> usize {
         self.value.as_ref().map_or(0, |value| value.data.len())
+    }
+
+    fn sharing(&self) -> Sharing {
+        match self.waiter_id {
+            Some(_) => Sharing::StreamAtOnce,
+            None => Sharing::Stream,
+        }
     }
 
     fn wants_state(&self) -> bool {

@@ -27,6 +27,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct Budget {
     pub(crate) attempts: u32,
     pub(crate) deadline: Instant,
+    /// How far waiting in a [`CallWindow`] may still move the deadline.
+    pub(crate) grace: Duration,
 }
 
 /// The retry state of an operation. Operations that can't use [`run`] manage this state themselves.
@@ -89,7 +91,7 @@ impl Attempts {
         if self.value_bytes > REQUEST_BYTES_MAX {
             return Some((&endpoint.large_calls, self.value_bytes));
         }
-        (self.sharing == Sharing::Stream && self.made == 1).then_some((&endpoint.batcher.window, 1))
+        (self.sharing.may_batch() && self.made == 1).then_some((&endpoint.batcher.window, 1))
     }
 
     /// Waits until the attempt's endpoint has room for it. If the endpoint fails during the wait, the
@@ -105,7 +107,7 @@ impl Attempts {
             let Some((window, weight)) = self.window(&endpoint) else {
                 return Ok((connection, None));
             };
-            let Some(slot) = window.wait(weight, self.budget.deadline).await else {
+            let Some(slot) = window.wait(weight, &mut self.budget).await else {
                 let message = "the call timed out behind the client's other calls";
                 return Err(Error::local(self.kind, Code::DeadlineExceeded, message));
             };
@@ -271,7 +273,8 @@ where
             &origin,
         ) {
             (Ok(wanted), Some(origin)) if attempts.unknown => {
-                let near = Box::pin(endpoints.regions.near(origin, wanted, budget.deadline)).await;
+                let near =
+                    Box::pin(endpoints.regions.near(origin, wanted, attempts.deadline())).await;
                 near.ok_or_else(|| {
                     Error::unreachable(
                         kind,
@@ -289,7 +292,9 @@ where
                 .window(&connection.endpoint)
                 .map(|(window, weight)| window.try_enter(weight))
             {
-                Some(None) => Box::pin(attempts.wait_for_slot(endpoints, connection)).await,
+                Some(None) if sharing != Sharing::StreamAtOnce => {
+                    Box::pin(attempts.wait_for_slot(endpoints, connection)).await
+                }
                 slot => Ok((connection, slot.flatten())),
             },
             Err(error) => Err(error),
@@ -314,7 +319,7 @@ where
                 let result = tokio::select! {
                     biased;
                     result = attempt(connection.clone(), remaining, attempts.unknown, start) => result,
-                    () = sleep_until(budget.deadline) => Err(Error::timed_out(kind, connection.address())),
+                    () = sleep_until(attempts.deadline()) => Err(Error::timed_out(kind, connection.address())),
                     error = flight.abandoned(kind) => Err(error),
                 };
                 if let (Some(upload), Ok(_)) = (&upload, &result) {
@@ -353,11 +358,12 @@ where
 {
     let trace = client.inner.trace();
     let mut replica = client.replica_for(key, budget, Route::Call(kind)).await;
-    let sharing = match sharing {
-        Sharing::Stream if !client.inner.batching => Sharing::Connection,
-        other => other,
+    let sharing = if sharing.may_batch() && !client.inner.batching {
+        Sharing::Connection
+    } else {
+        sharing
     };
-    let mut may_batch = sharing == Sharing::Stream;
+    let mut may_batch = sharing.may_batch();
     let endpoints = &client.inner.endpoints();
     if replica.is_none() && endpoints.are_busy() {
         replica = endpoints.next_listed();
@@ -369,10 +375,10 @@ where
         replica,
         resend,
         sharing,
-        |connection, _, unknown, start| {
+        |connection, remaining, unknown, start| {
             let attempt = Attempt {
                 connection: connection.clone(),
-                deadline: budget.deadline,
+                deadline: Instant::now() + remaining,
                 start,
                 may_batch: std::mem::take(&mut may_batch),
                 trace: trace.clone(),

@@ -83,6 +83,11 @@ impl StreamPool {
         })
     }
 
+    /// Starts to connect, unless a connection has room.
+    pub(crate) fn prepare(&self) {
+        self.with_room();
+    }
+
     /// Returns the number of streams that are open or opening.
     pub(crate) fn streams(&self) -> usize {
         self.connections().iter().map(Pooled::streams).sum()

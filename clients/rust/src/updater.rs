@@ -114,7 +114,11 @@ impl<'a> Updater<'a> {
         let not_applied = |error: Error| error.with_outcome(Some(Outcome::NotApplied));
         let inner = &self.client.inner;
         let place = inner.updates.enter(&self.key, inner.timeout).await;
-        self.budget = inner.budget();
+        // The reads and writes share one deadline, so a wait can't extend it for just one of them.
+        self.budget = Budget {
+            grace: Duration::ZERO,
+            ..inner.budget()
+        };
         let mut races = Races::until(self.budget.deadline);
         loop {
             races.begin_round();

@@ -3,7 +3,7 @@
 import { ClientError, Metadata } from 'nice-grpc';
 import { backoffMs } from './backoff.ts';
 import { CALLS_MIN } from './batcher.ts';
-import { type CallWindow, type Slot, SMALL_BYTES_MAX } from './call-window.ts';
+import { CALLS_MAX, type CallWindow, type Slot, SMALL_BYTES_MAX } from './call-window.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
 import type { AttemptHistory } from './failover.ts';
 import {
@@ -74,6 +74,8 @@ export interface RetryRules extends ResendRules {
    * several parts, such as batches, provide this function.
    */
   readonly isUncertain?: () => boolean;
+  /** True for the put that acquires a lock. It never waits in a window, because the lease counts from before the wait. */
+  readonly takesLock?: boolean;
   /** Present if the first attempt may be batched. */
   readonly batchable?: object | undefined;
 }
@@ -252,6 +254,11 @@ class GrpcTransport<Result> implements Transport<Endpoint, Result, Failure> {
     return this.#budget.remainingMs;
   }
 
+  get burstCalls(): number {
+    const { batchableInFlight, endpoints } = this.#shared;
+    return Math.min(batchableInFlight, CALLS_MAX * endpoints.configured.length);
+  }
+
   async choose(last = this.#movedFrom): Promise<Chosen<Endpoint, Failure>> {
     const { endpoints } = this.#shared;
     const budget = this.#budget;
@@ -290,8 +297,8 @@ class GrpcTransport<Result> implements Transport<Endpoint, Result, Failure> {
     if (!isLarge && this.#batchable === 0) return undefined;
     const window = isLarge ? endpoint.largeWrites : endpoint.batcher.window;
     const slot = window.tryEnter(valueBytes);
-    if (slot === undefined) return this.#wait(endpoint, window, valueBytes);
-    this.#entered = { window, slot };
+    if (slot !== undefined) this.#entered = { window, slot };
+    else if (this.#operation.takesLock !== true) return this.#wait(endpoint, window, valueBytes);
     return undefined;
   }
 

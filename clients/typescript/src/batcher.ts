@@ -123,7 +123,7 @@ export class Batcher implements StreamOwner {
     else if (this.#state === 'probing' && stream.isEmpty) {
       this.#state = 'verified';
       this.#hasServedStream = true;
-      this.window.setProbing(false);
+      this.window.widenGradually();
     }
   }
 

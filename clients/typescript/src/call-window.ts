@@ -3,18 +3,25 @@
  * deadline. docs/adr/0029-automatic-batching.md in the Kindred repository explains the limits.
  */
 
-import type { RetryBudget } from './retry-budget.ts';
+import type { Queue, RetryBudget } from './retry-budget.ts';
 
 /** By default, a node runs up to 1,024 operations of a stream at once. Below that, slow calls can't block the calls behind them. */
 export const CALLS_MAX = 512;
+/** How far the wait may extend the default timeout. This bounds the queue of a program that is always faster than its cluster. */
+export const GRACE_MS = 60_000;
 /** Until the endpoint has served a stream, each call that leaves the window is a unary RPC. */
 const PROBING_CALLS_MAX = 64;
+/** A round of slower calls halves the window, and one of quicker successes doubles it. A cold or busy node would time out a full window. */
+const SLOW_MS = 500;
 /** Larger requests would delay the calls behind them in a stream, and gain little from batching. They wait by their size instead. */
 export const SMALL_BYTES_MAX = 4096;
 const LARGE_BYTES_MAX = 4 * 1024 * 1024;
 /** This keeps the large calls below a connection's limit of 100 concurrent calls, beyond which they would wait inside gRPC. */
 const LARGE_COST_MIN = 64 * 1024;
-/** If calls wait and none has ended for this long, those in flight stop counting, so that stuck calls can't block the endpoint. */
+/**
+ * If calls wait and none has ended for this long, a narrow window doubles, and the calls in a full one stop counting. Stuck calls
+ * therefore can't block the endpoint.
+ */
 const STUCK_MS = 1000;
 /** That time is counted in ticks, so that it doesn't pass while the client itself is too busy to read results. */
 const STUCK_TICKS = 4;
@@ -39,10 +46,12 @@ interface Waiter {
   readonly resolve: (slot: Slot | undefined) => void;
 }
 
-export class CallWindow {
+export class CallWindow implements Queue {
+  succeededMs = 0;
   readonly #unit: 'calls' | 'bytes';
   #counted = { cost: 0 };
   #limit: number;
+  #limitMax: number;
   #lastCallMs = 0;
   readonly #waiting = new Set<Waiter>();
   /** A new iterator would have to skip every deleted entry again. */
@@ -54,6 +63,7 @@ export class CallWindow {
   constructor(unit: 'calls' | 'bytes') {
     this.#unit = unit;
     this.#limit = unit === 'calls' ? CALLS_MAX : LARGE_BYTES_MAX;
+    this.#limitMax = this.#limit;
   }
 
   get waiting(): number {
@@ -76,6 +86,7 @@ export class CallWindow {
         this.#admit();
       };
       this.#waiting.add(waiter);
+      budget.waitIn(this);
       // On a narrow link, a large call takes seconds without being stuck.
       if (this.#unit === 'calls')
         this.#timer ??= setInterval(() => this.#checkStuck(), STUCK_MS / STUCK_TICKS);
@@ -84,8 +95,13 @@ export class CallWindow {
 
   leave({ counted, cost, enteredMs }: Slot, hasSucceeded: boolean): void {
     counted.cost -= cost;
+    if (hasSucceeded) this.succeededMs = performance.now();
     if (counted !== this.#counted) return;
-    if (hasSucceeded) this.#lastCallMs = performance.now() - enteredMs;
+    const tookMs = performance.now() - enteredMs;
+    if (hasSucceeded) this.#lastCallMs = tookMs;
+    if (this.#unit === 'calls' && tookMs > SLOW_MS)
+      this.#limit = Math.max(this.#limit - 0.5, PROBING_CALLS_MAX);
+    else if (hasSucceeded) this.#limit = Math.min(this.#limit + 1, this.#limitMax);
     this.#idleTicks = 0;
     this.#admit();
   }
@@ -93,25 +109,38 @@ export class CallWindow {
   /** Narrows a window of calls while the client checks whether the endpoint serves streams. */
   setProbing(isProbing: boolean): void {
     this.#limit = isProbing ? PROBING_CALLS_MAX : CALLS_MAX;
+    this.#limitMax = this.#limit;
     this.#idleTicks = 0;
     this.#admit();
+  }
+
+  /** Ends the probe, and lets quick successes widen the window. */
+  widenGradually(): void {
+    this.#limitMax = CALLS_MAX;
+    this.#idleTicks = 0;
   }
 
   #costOf(bytes: number): number {
     return this.#unit === 'calls' ? 1 : Math.min(Math.max(bytes, LARGE_COST_MIN), LARGE_BYTES_MAX);
   }
 
+  #hasRoom(cost: number): boolean {
+    return this.#counted.cost + cost <= Math.ceil(this.#limit);
+  }
+
   #enter(cost: number): Slot | undefined {
     const counted = this.#counted;
-    if (counted.cost + cost > this.#limit) return undefined;
+    if (!this.#hasRoom(cost)) return undefined;
     counted.cost += cost;
     return { counted, cost, enteredMs: performance.now() };
   }
 
   #checkStuck(): void {
     if (++this.#idleTicks < STUCK_TICKS) return;
-    this.#counted = { cost: 0 };
-    this.setProbing(false);
+    if (Math.ceil(this.#limit) === CALLS_MAX) this.#counted = { cost: 0 };
+    this.#limit = Math.min(2 * this.#limit, CALLS_MAX);
+    this.widenGradually();
+    this.#admit();
   }
 
   #admit(): void {
@@ -119,7 +148,7 @@ export class CallWindow {
       this.#order ??= this.#waiting.values();
       this.#oldest ??= this.#order.next().value as Waiter;
       const { budget, cost, resolve } = this.#oldest;
-      if (this.#counted.cost + cost > this.#limit) return;
+      if (!this.#hasRoom(cost)) return;
       this.#remove(this.#oldest);
       const share = Math.min((2 * this.#lastCallMs) / budget.timeoutMs, TIMEOUT_SHARE_MAX);
       if (budget.remainingMs < Math.max(share, TIMEOUT_SHARE_MIN) * budget.timeoutMs) continue;
@@ -130,6 +159,7 @@ export class CallWindow {
 
   #remove(waiter: Waiter): void {
     this.#waiting.delete(waiter);
+    waiter.budget.waitIn(undefined);
     if (waiter === this.#oldest) this.#oldest = undefined;
     if (this.#waiting.size > 0) return;
     clearInterval(this.#timer);

@@ -6,6 +6,7 @@ import type { Batch, BatchStream } from './batch-results.ts';
 import { isGrpcInstrumented } from './batcher.ts';
 import { Bucket } from './bucket.ts';
 import type { BucketOptions } from './bucket-types.ts';
+import { GRACE_MS } from './call-window.ts';
 import { checkOptions, described, optionsProblem, type Shape, shapes } from './check-options.ts';
 import { type CompareOptions, type CompareResult, type Condition, compareResultOf } from './condition.ts';
 import {
@@ -114,7 +115,10 @@ import { Watch, type WatchOptions, WatchStream } from './watch.ts';
 
 /** Options for a {@link Client}. */
 export interface ClientOptions extends RegionOptions {
-  /** The timeout for an operation in milliseconds, including retries. Default: 5,000. */
+  /**
+   * The timeout for an operation in milliseconds, including retries. Default: 5,000, plus up to a minute in which the call waits for
+   * the client's other calls to succeed.
+   */
   readonly timeoutMs?: number | undefined;
   /** The maximum number of attempts per operation. Default: 4. */
   readonly attempts?: number | undefined;
@@ -190,6 +194,7 @@ export class Client {
       this.#endpoints,
       {
         timeoutMs,
+        graceMs: options.timeoutMs === undefined ? GRACE_MS : 0,
         attempts: options.attempts ?? 4,
         trace: traceContext && (() => traceHeaders(traceContext())),
         metadata: () =>
@@ -344,6 +349,7 @@ export class Client {
     let lock: Lock | undefined;
     try {
       lock = await acquireLock(this, queue, bucket, name, options, this.#attempts.defaults.timeoutMs);
+      if (options.renew !== false) this.#endpoints.connectForRenewals();
       return lock;
     } finally {
       // A lock that isn't renewed must not keep the process alive.

@@ -446,6 +446,16 @@ export class Endpoints {
     return endpoint;
   }
 
+  /** Opens the connections for a lock's renewals in advance, because a node that is busy with a burst is slow to accept one. */
+  connectForRenewals(): void {
+    for (const { isUsable, leases } of this.#rotation) {
+      if (!isUsable) continue;
+      const { channel, release } = leases.reserve();
+      channel.getConnectivityState(true);
+      release();
+    }
+  }
+
   /** Starts connecting to a member that a call couldn't use. */
   missed(endpoint: Endpoint): void {
     endpoint.connect();

@@ -104,6 +104,7 @@ export class KeyCalls {
           requestId,
           isResent,
           isLease,
+          takesLock: (request as PutRequest).waiterId !== undefined,
           keyWrite: isWrite ? (request as KeyWrite) : undefined,
           staysInRegion: method === 'update',
           preferred: routing.preferred(bucket, key, position, isWrite) ?? endpoints.connectedAt(position),

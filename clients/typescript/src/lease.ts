@@ -67,6 +67,8 @@ export interface NotAcquired<Failure> {
 
 /** The fraction of the TTL after which a lease is renewed. A second renewal starts after twice as long. */
 const renewAfter = 0.3;
+/** A TTL can be longer than the longest timeout. */
+const renewalMsMax = 60_000;
 const timerErrorMs = 5;
 /** How long a waiter tries to leave the queue. If that fails, its place times out. */
 const leaveMsMax = 250;
@@ -105,7 +107,8 @@ export class Lease {
           await pause(Math.min(waitMs, leftMs), either);
           continue;
         }
-        const touch = this.#key.touch({ timeoutMs: leftMs, signal: either });
+        // A node gives up before the timeout, so the timeout must outlast the lease. The signal ends the call.
+        const touch = this.#key.touch({ timeoutMs: Math.min(2 * leftMs, renewalMsMax), signal: either });
         const outcome = await resolvedOrAborted(touch, either, leftMs);
         if (outcome === 'refused') return;
         retryMs = performance.now() + intervalMs / 10;

@@ -8,9 +8,17 @@ const TIMEOUT_MS_MAX = 99_999_999;
 
 export interface BudgetDefaults {
   readonly timeoutMs: number;
+  /** How far waiting in a queue may extend `timeoutMs`. A call's own timeout is never extended. */
+  readonly graceMs?: number | undefined;
   readonly attempts: number;
   /** Returns the caller's current trace context. */
   readonly trace?: (() => TraceHeaders | undefined) | undefined;
+}
+
+/** A queue in which a call waits for the client's other calls. */
+export interface Queue {
+  /** When a call from the queue last succeeded. */
+  readonly succeededMs: number;
 }
 
 /** The deadline and attempt limit of one operation. Combines the deadline and the caller's signal into one signal. */
@@ -21,15 +29,25 @@ export class RetryBudget {
   readonly trace: TraceHeaders | undefined;
   /** Called when the signal is aborted. This costs much less than creating the signal and listening to it. */
   onExpiry: (() => void) | undefined;
-  readonly #deadlineMs: number;
+  #deadlineMs: number;
+  #graceMs: number;
+  #wait: { readonly queue: Queue; readonly sinceMs: number } | undefined;
   #controller: AbortController | undefined;
   #isExpired = false;
-  readonly #timer: NodeJS.Timeout;
+  #timer: NodeJS.Timeout;
+  /** True if the deadline has moved since the timer was set. */
+  #isExtended = false;
   readonly #callerSignal: AbortSignal | undefined;
   readonly #onAbort = (): void => {
     this.#isExpired = true;
     this.#controller?.abort();
     this.onExpiry?.();
+  };
+  readonly #onTimer = (): void => {
+    this.waitIn(this.#wait?.queue);
+    if (this.#isExtended) this.#timer = setTimeout(this.#onTimer, Math.max(0, this.remainingMs));
+    else this.#onAbort();
+    this.#isExtended = false;
   };
 
   /** Throws InvalidArgument. */
@@ -44,7 +62,8 @@ export class RetryBudget {
     }
     this.trace = defaults.trace?.();
     this.#deadlineMs = performance.now() + this.timeoutMs;
-    this.#timer = setTimeout(this.#onAbort, this.timeoutMs);
+    this.#graceMs = options.timeoutMs === undefined ? (defaults.graceMs ?? 0) : 0;
+    this.#timer = setTimeout(this.#onTimer, this.timeoutMs);
     this.#callerSignal = options.signal;
     if (this.#callerSignal?.aborted === true) this.#isExpired = true;
     else this.#callerSignal?.addEventListener('abort', this.#onAbort, { once: true });
@@ -64,6 +83,20 @@ export class RetryBudget {
 
   get remainingMs(): number {
     return this.#deadlineMs - performance.now();
+  }
+
+  /**
+   * Sets the queue that the call waits in from now on, if any. The wait so far extends the deadline, but only up to the last success in
+   * its queue, so a call behind stuck calls still times out.
+   */
+  waitIn(queue: Queue | undefined): void {
+    const wait = this.#wait;
+    const movedMs = wait === undefined ? 0 : Math.max(0, wait.queue.succeededMs - wait.sinceMs);
+    const extensionMs = Math.min(movedMs, this.#graceMs);
+    this.#graceMs -= extensionMs;
+    this.#deadlineMs += extensionMs;
+    this.#isExtended ||= extensionMs > 0;
+    this.#wait = queue && { queue, sinceMs: wait === undefined ? performance.now() : wait.sinceMs + movedMs };
   }
 
   /** Aborts the signal of the current attempt. Later attempts get a new one. */

@@ -57,6 +57,8 @@ export interface Transport<Endpoint, Result, Failure> {
   readonly monitor: Monitor | undefined;
   /** The time until the operation times out. */
   readonly remainingMs: number;
+  /** The number of calls that will soon be in flight. The first calls of a burst leave the process only after the rest have started. */
+  readonly burstCalls?: number;
   /** Returns the endpoint for the next attempt. `last` is the endpoint of the previous one. */
   choose(last: Endpoint | undefined): Promise<Chosen<Endpoint, Failure>>;
   /** Waits for a probe of the chosen endpoint, and returns false if the write should go elsewhere. */
@@ -132,7 +134,11 @@ export async function retried<Endpoint extends Monitored, Result, Failure>(
       const attempt = failures + 1;
       const cancel = transport.isLast(attempt) ? undefined : () => transport.abandon();
       const upload = clock?.uploads.begin(valueBytes, transport);
-      const flight = monitor && begin(rules, monitor, endpoint, deadline, cancel, upload?.allowanceMs);
+      const windowMs =
+        monitor &&
+        keyWrite &&
+        deadline?.prepare(keyWrite, cancel === undefined, upload?.allowanceMs, transport.burstCalls);
+      const flight = monitor && begin(rules, monitor, endpoint, cancel, windowMs);
       if (flight !== undefined) flight.isUpload = upload !== undefined;
       try {
         outcome = await transport.send(endpoint, { attempt, isUncertain });
@@ -153,21 +159,14 @@ export async function retried<Endpoint extends Monitored, Result, Failure>(
   }
 }
 
-/** Sets the attempt's start deadline, and lets the monitor call `cancel` once the attempt is safe to resend. */
+/** Lets the monitor call `cancel` once the attempt is safe to resend. `windowMs` comes from its start deadline, if it has one. */
 function begin(
-  { isWrite, keyWrite, isIdempotent, only }: ResendRules,
+  { isWrite, isIdempotent, only }: ResendRules,
   monitor: Monitor,
   endpoint: Monitored,
-  deadline: StartDeadline | undefined,
   cancel: (() => void) | undefined,
-  uploadMs: number | undefined,
+  windowMs: number | undefined,
 ): Flight {
-  if (keyWrite !== undefined && deadline !== undefined)
-    return monitor.begin(
-      endpoint,
-      'key-write',
-      cancel,
-      deadline.prepare(keyWrite, cancel === undefined, uploadMs),
-    );
+  if (windowMs !== undefined) return monitor.begin(endpoint, 'key-write', cancel, windowMs);
   return monitor.begin(only ?? endpoint, 'call', isWrite && !isIdempotent ? undefined : cancel);
 }

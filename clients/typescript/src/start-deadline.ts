@@ -66,13 +66,17 @@ export class StartDeadline {
     this.#clock = clock;
   }
 
-  /** Sets the next attempt's deadline in `write.options`. Returns how long the attempt must run before it is safe to resend. */
-  prepare({ options, changes }: KeyWrite, isLast: boolean, uploadMs = 0): number {
+  /**
+   * Sets the next attempt's deadline in `write.options`. Returns how long the attempt must run before it is safe to resend. `burstCalls`
+   * is the number of calls that will soon be in flight.
+   */
+  prepare({ options, changes }: KeyWrite, isLast: boolean, uploadMs = 0, burstCalls = 0): number {
     if (changes !== undefined && isExactCount(changes)) return 0;
     if (options === undefined) return Number.POSITIVE_INFINITY;
     const { micros, readMs, lagMs, slowestMs, calls } = this.#clock;
     const nowMs = performance.now();
-    this.#passesMs = nowMs + WINDOW_MS_MIN + Math.max(2 * slowestMs, uploadMs) + calls * WAIT_MS_PER_CALL;
+    const queueMs = Math.max(calls, burstCalls) * WAIT_MS_PER_CALL;
+    this.#passesMs = nowMs + WINDOW_MS_MIN + Math.max(2 * slowestMs, uploadMs) + queueMs;
     const windowMs = this.#passesMs - nowMs + lagMs;
     this.#byMicros =
       isLast || this.#wasLate || micros === undefined || nowMs - readMs > CLOCK_LIFETIME_MS

@@ -4,6 +4,7 @@ import { Client as GrpcClient } from '@grpc/grpc-js';
 import { type CallContext, Status } from 'nice-grpc';
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { reject } from '../../../test/support/grpc/scripted-server.ts';
+import { CallWindow } from '../src/call-window.ts';
 import { Endpoints } from '../src/endpoints.ts';
 import { type Operation, OperationResult, type PipelineResponse } from '../src/gen/kindred/v1/kv.ts';
 import { ErrorReason, WriteOutcome } from '../src/gen/kindred/v1/types.ts';
@@ -43,6 +44,10 @@ class Rig {
   readonly #never = deferred<never>().promise;
 
   static async start(options: ClientOptions = {}, behavior: Behavior = {}): Promise<Rig> {
+    // These tests need a full window as soon as the probe has ended.
+    vi.spyOn(CallWindow.prototype, 'widenGradually').mockImplementation(function (this: CallWindow) {
+      this.setProbing(false);
+    });
     const rig = new Rig();
     rig.node = await node({ ...rig.#behavior(), ...behavior });
     rig.client = clientOf([rig.node], { timeoutMs: 600_000, ...options });

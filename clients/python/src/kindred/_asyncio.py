@@ -228,22 +228,28 @@ class Connections:
         """Runs an operation to completion."""
         trace = self._begin()
         reply: Any = None
-        while True:
-            try:
-                step = steps.send(reply)
-            except StopIteration as done:
-                return cast(T, done.value)
-            if trace and isinstance(step, Call):
-                step.trace = trace
-            try:
-                reply = await self._execute(step)
-            except BaseException as error:
-                if isinstance(error, ForkError):
-                    # The operation knows whether an earlier call may have applied it, and sets the outcome.
-                    with suppress(KindredError, StopIteration):
-                        steps.throw(error)
-                steps.close()  # The traceback would otherwise delay the operation's cleanup.
-                raise
+        running = self._endpoints.pacer.operations
+        running.append(None)
+        try:
+            while True:
+                try:
+                    step = steps.send(reply)
+                except StopIteration as done:
+                    return cast(T, done.value)
+                if trace and isinstance(step, Call):
+                    step.trace = trace
+                try:
+                    reply = await self._execute(step)
+                except BaseException as error:
+                    if isinstance(error, ForkError):
+                        # The operation knows whether an earlier call may have been applied.
+                        # It sets the outcome.
+                        with suppress(KindredError, StopIteration):
+                            steps.throw(error)
+                    steps.close()  # The traceback would otherwise delay the operation's cleanup.
+                    raise
+        finally:
+            running.pop()
 
     async def _wait(self, steps: Steps[object]) -> None:
         """Runs steps that make no calls, and therefore need no trace context."""
@@ -406,6 +412,12 @@ class Connections:
                 except KindredError as error:
                     return error
 
+    def connect_for_renewals(self) -> None:
+        """Connects in advance, because a node that is busy with a burst is slow to accept a connection."""
+        with suppress(ClientClosedError):  # The first renewal ends the lock.
+            for channel in self._current().leases.open_first(self._endpoints.ready_addresses()):
+                channel.raw.get_state(try_to_connect=True)
+
     async def _call_for_lease(self, step: Call, flight: Flight, leases: StreamChannels) -> Any:
         """Uses a separate channel, so that the call never waits behind other calls."""
         address = self._endpoints.addresses[step.endpoint]
@@ -424,13 +436,13 @@ class Connections:
         window, weight = batcher.window_for(step)
         slot, succeeded = window.try_enter(weight), False
         try:
-            if slot is None:
-                started = time.monotonic()
-                slot = await batcher.wait(window, weight, step.timeout)
+            if slot is None and not step.takes_lock:
+                waiter = await batcher.wait(window, weight, step)
+                slot = waiter.slot
                 # The client or the channel may have been closed.
                 make = self.methods(step.endpoint)[step.method]
                 works = self._endpoints.keeps_waiting_calls(step.endpoint)
-                if reply := batcher.after_wait(step, slot is not None, time.monotonic() - started, works):
+                if reply := batcher.after_wait(step, waiter, works):
                     return reply
                 flight.restart(step.window)
             channels.monitor.begin(flight)

@@ -19,7 +19,7 @@ from kindred._discovery import TURNED_OFF
 from kindred._endpoints import Endpoints
 from kindred._operations import Operations
 from kindred._placement import ListedReplicas, Placements
-from kindred._settings import Settings
+from kindred._settings import DEFAULT_TIMEOUT, Settings
 from kindred._trace import TraceSource
 from kindred._wire import bucket_name
 from kindred.errors import InvalidRequestError
@@ -60,7 +60,8 @@ class BaseClient(ABC):
     :param endpoints: a URL such as ``"kindred://a:7400,b:7400"`` (``kindreds://`` for TLS), or one or more
         ``"host:port"`` addresses. The client uses them in round-robin order, and skips a failed endpoint
         while others work.
-    :param timeout: the time limit of an operation in seconds, including retries.
+    :param timeout: the time limit of an operation in seconds, including retries. The default is 5 seconds,
+        plus up to a minute in which the call waits for the client's other calls to succeed.
     :param attempts: the maximum number of attempts of an operation that is safe to retry.
     :param read: the default options for reads.
     :param write: the default options for writes.
@@ -90,7 +91,7 @@ class BaseClient(ABC):
         self,
         endpoints: str | Iterable[str],
         *,
-        timeout: float = 5.0,
+        timeout: float = DEFAULT_TIMEOUT,
         attempts: int = 4,
         read: ReadOptions | None = None,
         write: WriteOptions | None = None,

@@ -18,7 +18,14 @@ from typing import Any
 
 import grpc
 
-from kindred._call_window import CALLS_MAX, LARGE_WEIGHT_MIN, LARGE_WINDOW_BYTES, SMALL_BYTES_MAX, CallWindow
+from kindred._call_window import (
+    CALLS_MAX,
+    LARGE_WEIGHT_MIN,
+    LARGE_WINDOW_BYTES,
+    SMALL_BYTES_MAX,
+    CallWindow,
+    Waiter,
+)
 from kindred._failure import Failure, from_item_status
 from kindred._settings import Metadata
 from kindred._steps import Call
@@ -139,11 +146,11 @@ class Batcher(ABC):
         if isinstance(reply, _VALUE_RESPONSES) and reply.ByteSize() > RESPONSE_BYTES_MAX:
             self._values_paused_until = time.monotonic() + PAUSE_S
 
-    def after_wait(self, step: Call, has_slot: bool, waited: float, works: bool) -> object:
+    def after_wait(self, step: Call, waiter: Waiter, works: bool) -> object:
         """Prepares a call that has waited in the window. Returns None to send it, or else its reply."""
-        step.waited = waited
-        step.timeout -= waited
-        if not has_slot or step.timeout <= 0:
+        step.waited, step.extension = time.monotonic() - waiter.queued_at, waiter.extension
+        step.timeout += step.extension - step.waited
+        if waiter.slot is None or step.timeout <= 0:
             message = "the call timed out behind the client's other calls"
             return Failure(grpc.StatusCode.DEADLINE_EXCEEDED, message, sent=False)
         # A stream fails when its node drains, but an endpoint that never served streams may be healthy.
@@ -168,7 +175,7 @@ class Batcher(ABC):
             return None
         if not self._pending:
             self._progress_at = now
-        elif now - self._progress_at > STALL_S and not self._is_in_burst():
+        elif now - self._progress_at > STALL_S and not self._is_in_burst(now):
             return None
         request: Any = step.request
         if step.method in ("Get", "Update"):
@@ -199,10 +206,12 @@ class Batcher(ABC):
             stream.wake()
         return call
 
-    def _is_in_burst(self) -> bool:
+    def _is_in_burst(self, now: float) -> bool:
         """Returns True if the client itself may be why no result has arrived."""
         is_unsent = self.stream is not None and len(self.stream.queue) == self._pending
-        return is_unsent or bool(self.window.waiting)
+        # Hundreds of threads delay every result, and unary RPCs would delay them even more.
+        is_usual = now - self._progress_at <= STALL_S + 2 * self.window.last_took
+        return is_unsent or is_usual or bool(self.window.waiting)
 
     def _abandon(self, call: BatchedCall, code: grpc.StatusCode = grpc.StatusCode.DEADLINE_EXCEEDED) -> None:
         """Fails a call, unless it has finished. If the call is still queued, it is never sent."""
@@ -286,7 +295,10 @@ class Batcher(ABC):
             self._verified = self._has_served_stream = True
         if stream is self._probe:
             self._probe = None
-            self.window.set_probing(False)
+            if self._verified:
+                self.window.widen_gradually()
+            else:
+                self.window.set_probing(False)
         if stream is self.stream:
             self._retire()
         reply: object

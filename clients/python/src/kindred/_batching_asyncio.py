@@ -13,7 +13,7 @@ from typing import Any
 import grpc
 
 from kindred._batching import Batcher, BatchStream
-from kindred._call_window import CallWindow, Slot, Waiter
+from kindred._call_window import CallWindow, Waiter
 from kindred._failure import Failure, from_rpc_error
 from kindred._monitor import Flight
 from kindred._settings import Metadata
@@ -38,16 +38,13 @@ class AsyncBatcher(Batcher):
         self._loop = asyncio.get_running_loop()
         self._stuck_check: asyncio.TimerHandle | None = None
         self._timers: dict[int, tuple[asyncio.TimerHandle, dict[Waiter, CallWindow]]] = {}
+        self._due: dict[Waiter, int] = {}
 
-    async def wait(self, window: CallWindow, weight: int, timeout: float) -> Slot | None:
-        """Waits for a slot in the window. Returns None after the timeout."""
+    async def wait(self, window: CallWindow, weight: int, step: Call) -> Waiter:
+        """Waits for a slot in the window. The waiter has none after the timeout."""
         finished: asyncio.Future[None] = self._loop.create_future()
-        waiter = window.wait(timeout, partial(_finish, finished), weight)
-        due = math.ceil((self._loop.time() + min(timeout, threading.TIMEOUT_MAX)) / _TIMER_STEP_S)
-        if due not in self._timers:
-            self._timers[due] = (self._loop.call_at(due * _TIMER_STEP_S, self._time_out, due), {})
-        timer, waiters = self._timers[due]
-        waiters[waiter] = window
+        waiter = window.wait(step.timeout, partial(_finish, finished), weight, step.grace)
+        self._start_timer(waiter, window, step.timeout)
         if self._stuck_check is None:
             self._check_stuck()
         try:
@@ -57,17 +54,32 @@ class AsyncBatcher(Batcher):
             window.leave(waiter.slot)
             raise
         finally:
+            self._stop_timer(waiter)
+        return waiter
+
+    def _start_timer(self, waiter: Waiter, window: CallWindow, delay: float) -> None:
+        due = math.ceil((self._loop.time() + min(delay, threading.TIMEOUT_MAX)) / _TIMER_STEP_S)
+        if due not in self._timers:
+            self._timers[due] = (self._loop.call_at(due * _TIMER_STEP_S, self._time_out, due), {})
+        self._timers[due][1][waiter] = window
+        self._due[waiter] = due
+
+    def _stop_timer(self, waiter: Waiter) -> None:
+        if (due := self._due.pop(waiter, None)) is not None:
+            timer, waiters = self._timers[due]
             del waiters[waiter]
-            if not waiters and not timer.cancelled():
+            if not waiters:
                 timer.cancel()
                 del self._timers[due]
-        return waiter.slot
 
     def _time_out(self, due: int) -> None:
-        timer, waiters = self._timers.pop(due)
-        timer.cancel()  # This tells the waiters that their entry is gone.
+        _, waiters = self._timers.pop(due)
         for waiter, window in waiters.items():
-            window.cancel(waiter)
+            del self._due[waiter]
+            if (left := window.time_left(waiter)) > 0:
+                self._start_timer(waiter, window, left)
+            else:
+                window.cancel(waiter)
 
     def _check_stuck(self) -> None:
         delay = self.window.check_stuck()

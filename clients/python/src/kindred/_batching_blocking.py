@@ -13,7 +13,7 @@ import grpc
 
 from kindred import _fork
 from kindred._batching import BatchedCall, Batcher, BatchStream
-from kindred._call_window import CallWindow, Slot
+from kindred._call_window import CallWindow, Waiter
 from kindred._failure import Failure, from_rpc_error
 from kindred._monitor import Flight
 from kindred._settings import Metadata
@@ -61,18 +61,20 @@ class BlockingBatcher(Batcher):
         self._watching = threading.Lock()
 
     def wait(
-        self, window: CallWindow, weight: int, timeout: float, covers: Callable[[Any], Any] | None
-    ) -> Slot | None:
-        """Waits for a slot in the window. Returns None after the timeout or a cancellation."""
+        self, window: CallWindow, weight: int, step: Call, covers: Callable[[Any], Any] | None
+    ) -> Waiter:
+        """Waits for a slot in the window. The waiter has none after the timeout or a cancellation."""
         finished = threading.Lock()
         finished.acquire()
-        waiter = window.wait(timeout, partial(self._wakeups.wake, finished), weight)
+        waiter = window.wait(step.timeout, partial(self._wakeups.wake, finished), weight, step.grace)
         cancel = partial(window.cancel, waiter)
         try:
             if window is self.window:
                 self._start_watching()
             with covers(_Canceler(cancel)) if covers else nullcontext():
-                finished.acquire(timeout=min(max(timeout, 0), threading.TIMEOUT_MAX))
+                left = step.timeout
+                while left > 0 and not finished.acquire(timeout=min(left, threading.TIMEOUT_MAX)):
+                    left = window.time_left(waiter)
             cancel()
         except BaseException:
             cancel()
@@ -80,7 +82,7 @@ class BlockingBatcher(Batcher):
             raise
         finally:
             self._wakeups.ran(finished)
-        return waiter.slot
+        return waiter
 
     def call(
         self, step: Call, metadata: Metadata, flight: Flight, covers: Callable[[Any], Any] | None

@@ -411,6 +411,13 @@ class Connections:
         except (ClientClosedError, ValueError) as error:
             return self._when_closed(error)
 
+    def connect_for_renewals(self) -> None:
+        """Connects in advance, because a node that is busy with a burst is slow to accept a connection."""
+        with self._lock:
+            for channel in () if self._closed else self._leases.open_first(self._endpoints.ready_addresses()):
+                # Only a call makes a blocking channel connect.
+                self._follow(channel.methods["Probe"].future(ProbeRequest(), SURVEY_TIMEOUT_S), lambda: None)
+
     def _call_for_lease(self, step: Call, flight: Flight, cancellation: Cancellation | None) -> Any:
         """Uses a separate channel, so that the call never waits behind other calls."""
         address = self._endpoints.addresses[step.endpoint]
@@ -435,17 +442,15 @@ class Connections:
         window, weight = batcher.window_for(step)
         slot, succeeded = window.try_enter(weight), False
         try:
-            if slot is None:
-                started = time.monotonic()
-                slot = batcher.wait(
-                    window, weight, step.timeout, cancellation._covers if cancellation else None
-                )
+            if slot is None and not step.takes_lock:
+                waiter = batcher.wait(window, weight, step, cancellation._covers if cancellation else None)
+                slot = waiter.slot
                 if cancellation is not None and cancellation.cancelled:
                     return Failure(grpc.StatusCode.CANCELLED, _CANCELLED, sent=False)
                 # The client or the channel may have been closed.
                 make = self.methods(step.endpoint)[step.method]
                 works = self._endpoints.keeps_waiting_calls(step.endpoint)
-                if reply := batcher.after_wait(step, slot is not None, time.monotonic() - started, works):
+                if reply := batcher.after_wait(step, waiter, works):
                     return reply
                 flight.restart(step.window)
             self._monitor.begin(flight)

@@ -138,6 +138,17 @@ class StreamChannels:
             channel.streams += 1
             return channel
 
+    def open_first(self, addresses: Iterable[str]) -> list[Channel]:
+        """Opens a channel to each address that has none, and returns the new channels."""
+        with self._lock:
+            opened = {
+                address: self._transport.open(self._api, address, for_streams=True)
+                for address in addresses
+                if not self._channels.get(address)
+            }
+            self._channels.update((address, [channel]) for address, channel in opened.items())
+            return list(opened.values())
+
     def spare(self, address: str) -> Channel:
         """Returns a channel that carries only probes."""
         with self._lock:

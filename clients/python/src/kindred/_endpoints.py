@@ -11,6 +11,7 @@ from kindred._batching import CALLS_MIN
 from kindred._cluster_choice import ClusterChoice
 from kindred._discovery import Discovery
 from kindred._ejection_policy import EndpointHealth
+from kindred._pacer import Pacer
 from kindred._regions import Regions
 from kindred._settings import Metadata
 from kindred._start_deadline import ClusterClock
@@ -58,6 +59,8 @@ class Endpoints:
         self._run_left = 0
         self.in_flight: list[None] = []
         """One item for each call that could be batched. Unlike a number, a list can change without a lock."""
+        self.pacer = Pacer()
+        """Only `AsyncClient` counts its operations there."""
         self.on_unreachable: Callable[[int], None] = lambda _index: None
         """Called when an endpoint becomes unreachable, so that the client can monitor it for recovery."""
         self.expected: dict[str, int] = {}
@@ -77,6 +80,7 @@ class Endpoints:
         self.health = [EndpointHealth() for _ in self.addresses]
         self.clock = ClusterClock()
         self.in_flight = []
+        self.pacer = Pacer()
         self.reported = {}
         self.cluster.forget_survey()
 
@@ -128,6 +132,11 @@ class Endpoints:
             self.discovery.member_was_unusable()
             return False
         return self._states[index] is Reachability.READY and not self.health[index].ejected
+
+    def ready_addresses(self) -> list[str]:
+        """Returns the addresses of the listed endpoints that calls can use now."""
+        allowed = filter(self.regions.allows, range(self.configured))
+        return [self.addresses[index] for index in allowed if self.is_ready(index)]
 
     def may_lead(self, index: int) -> bool:
         """Returns True if a leader's endpoint should get its writes, even if it is ejected for being busy."""

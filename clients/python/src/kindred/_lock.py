@@ -355,7 +355,8 @@ def _touch(holding: Holding, operations: Operations) -> Steps[bool]:
 
 def _within(operations: Operations, seconds: float) -> Operations:
     settings = operations.settings
-    return operations.with_settings(replace(settings, timeout=min(settings.timeout, seconds)))
+    # Unlike the default timeout, a plain float is never extended.
+    return operations.with_settings(replace(settings, timeout=float(min(settings.timeout, seconds))))
 
 
 def _held_by_other(name: str, taken: CompareResult, tries: int) -> KindredError:

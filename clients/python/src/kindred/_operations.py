@@ -17,11 +17,12 @@ from kindred._checks import check, check_options
 from kindred._default_levels import LinearizableBuckets
 from kindred._endpoints import Endpoints
 from kindred._failure import Failure
+from kindred._pacer import Pacer
 from kindred._placement import ListedReplicas, Placements
 from kindred._requests import Requests
 from kindred._settings import Settings
 from kindred._start_deadline import CLOCK_LIFETIME_S, KEY_WRITES, StartDeadline
-from kindred._steps import Background, Call, Probe, Sleep, Steps, is_for_lease
+from kindred._steps import Apply, Background, Call, Probe, Sleep, Steps, is_for_lease
 from kindred._update_queue import UpdateQueue
 from kindred.conditions import CompareResult, NotApplied
 from kindred.errors import KindredError, Outcome
@@ -355,6 +356,13 @@ class Operations:
             self.linearizable.prepare(bucket, request.options)
         settings = self.settings
         now = self.clock()
+        grace = settings.grace
+        if grace and not pipelined and self.endpoints.pacer.is_crowded:
+            yield Apply(Pacer.wait, self.endpoints.pacer)
+            waited = self.clock() - now
+            now, grace = now + waited, max(0.0, grace - waited)
+            if attempts:
+                attempts.deadline += waited
         deadline = pipelined.deadline if pipelined else now + settings.timeout
         regions = self.endpoints.regions
         if not pipelined and (regions.policy is not None or not self.endpoints.cluster.is_settled):
@@ -414,6 +422,7 @@ class Operations:
                 deadline - now,
                 batchable,
                 may_move=not left,
+                grace=grace,
                 value_bytes=value_bytes,
             )
             if monitored and method != "Revert" and (attempts.left if attempts else settings.attempts) > 1:
@@ -428,6 +437,10 @@ class Operations:
                 if upload:
                     cluster_clock.uploads.end(upload)
             now += call.waited
+            if call.extension:
+                deadline, grace = deadline + call.extension, grace - call.extension
+                if attempts:
+                    attempts.deadline += call.extension
             if reply is MOVED:
                 left = (endpoint,)
                 continue

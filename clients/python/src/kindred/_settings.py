@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
+from kindred._call_window import GRACE_S
 from kindred._checks import check, check_function, check_given
 from kindred.errors import InvalidRequestError
 from kindred.options import ReadOptions, WriteOptions
@@ -38,17 +39,29 @@ CHANNEL_OPTIONS: tuple[tuple[str, int], ...] = (
 )
 
 
+class _DefaultTimeout(float):
+    """Tells the default apart from the same timeout that a program has set."""
+
+
+DEFAULT_TIMEOUT: float = _DefaultTimeout(5.0)
+
+
 @dataclass(frozen=True, slots=True)
 class Settings:
     """The settings that apply to operations. Times are in seconds."""
 
-    timeout: float = 5.0
+    timeout: float = DEFAULT_TIMEOUT
     attempts: int = 4
     read: ReadOptions | None = None
     write: WriteOptions = field(default_factory=WriteOptions)
     resolvers: Mapping[str, Resolver] = field(default_factory=dict)
     update_attempts: int | None = None
     batching: bool | None = None
+
+    @property
+    def grace(self) -> float:
+        """How far waiting behind the client's other calls may extend the timeout."""
+        return GRACE_S if isinstance(self.timeout, _DefaultTimeout) else 0.0
 
     def __post_init__(self) -> None:
         check("timeout", self.timeout)

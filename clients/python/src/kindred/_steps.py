@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 from google.protobuf.message import Message
 
 from kindred._trace import Trace
-from kindred.v1.kv_pb2 import DeleteRequest, TouchRequest
+from kindred.v1.kv_pb2 import DeleteRequest, PutRequest, TouchRequest
 from kindred.v1.types_pb2 import CONSISTENCY_LEVEL_LINEARIZABLE
 
 if TYPE_CHECKING:
@@ -52,12 +52,21 @@ class Call:
     """True if the call may get the reply `MOVED`."""
     waited: float = 0.0
     """Set to how long the call waited for its endpoint to have room."""
+    grace: float = 0.0
+    """How far that wait may extend the timeout."""
+    extension: float = 0.0
+    """Set to how far it did."""
     value_bytes: int = 0
     """The size of the values in a put or transaction."""
 
     @property
     def is_for_lease(self) -> bool:
         return is_for_lease(self.request)
+
+    @property
+    def takes_lock(self) -> bool:
+        """The put that acquires a lock never waits, because the lease counts from before the wait."""
+        return isinstance(self.request, PutRequest) and self.request.HasField("waiter_id")
 
     def unary_after(self, seconds: float) -> Call:
         """Returns the same attempt as a unary RPC, with the time that is left."""

@@ -31,6 +31,8 @@ class AsyncLock:
         """An event that is set when the lock is lost or released. Stop the protected work when it is set."""
         self._connections = connections
         self._holding = holding
+        if holding.renews:
+            connections.connect_for_renewals()
         self._renewers = [asyncio.create_task(self._renew(age)) for age in _lock.RENEWAL_AGES]
 
     @property

@@ -33,6 +33,8 @@ class Lock:
         self._connections = connections
         self._holding = holding
         self._released = Cancellation()
+        if holding.renews:
+            connections.connect_for_renewals()
         for age in _lock.RENEWAL_AGES:
             threading.Thread(
                 target=self._renew, args=(age,), name=f"kindred lock {holding.name}", daemon=True

@@ -123,6 +123,7 @@ async fn retire_stream(client: &Client, node: &Node) {
     let budget = Budget {
         attempts: 1,
         deadline: tokio::time::Instant::now() + LONG * 3,
+        grace: Duration::ZERO,
     };
     _ = client.call_within(get, budget).await.unwrap();
     assert_eq!(batched_and_unary(node, "last"), (1, 0));
@@ -220,6 +221,7 @@ async fn cancellation_and_deadlines_affect_only_their_own_call() {
     let budget = Budget {
         attempts: 4,
         deadline: tokio::time::Instant::now() + Duration::from_millis(50),
+        grace: Duration::ZERO,
     };
     let error = client.call_within(put, budget).await.unwrap_err();
     assert_eq!(error.code(), Code::DeadlineExceeded);
@@ -385,6 +387,7 @@ async fn waiting_calls_go_out_oldest_first_unless_they_have_ended() {
     let budget = Budget {
         attempts: 4,
         deadline: tokio::time::Instant::now() + Duration::from_millis(50),
+        grace: Duration::ZERO,
     };
     let error = client.call_within(put, budget).await.unwrap_err();
     assert_eq!(error.code(), Code::DeadlineExceeded);

@@ -184,6 +184,7 @@ async fn a_hung_placement_fetch_does_not_use_up_the_deadline() {
     let budget = Budget {
         attempts: 1,
         deadline,
+        grace: Duration::ZERO,
     };
     // If a stall makes both timers expire, `timeout_at` prefers the result.
     let before = deadline - Duration::from_millis(100);

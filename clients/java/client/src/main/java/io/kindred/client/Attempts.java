@@ -19,6 +19,7 @@ final class Attempts {
   private final boolean retryable;
   private final Optional<RequestId> requestId;
   private long deadlineNanos;
+  private Duration extension = Duration.ZERO;
   private int made;
   private CompletableFuture<Void> survey;
   private boolean maybeApplied;
@@ -96,6 +97,16 @@ final class Attempts {
 
   Duration remaining() {
     return Duration.ofNanos(Math.max(0, deadlineNanos - System.nanoTime()));
+  }
+
+  /** Moves the deadline after a wait in a {@link CallWindow}. */
+  void extend(Duration by) {
+    deadlineNanos += by.toNanos();
+    extension = extension.plus(by);
+  }
+
+  Duration extension() {
+    return extension;
   }
 
   /** Sets the survey that the next attempt waits for, and returns the previous one or null. */

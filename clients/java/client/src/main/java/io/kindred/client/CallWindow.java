@@ -2,8 +2,8 @@ package io.kindred.client;
 
 import java.time.Duration;
 import java.util.Iterator;
-import java.util.LinkedHashMap;
-import java.util.Map;
+import java.util.LinkedHashSet;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.function.LongSupplier;
@@ -14,6 +14,12 @@ import java.util.function.LongSupplier;
  * explains the limits.
  */
 final class CallWindow {
+
+  /**
+   * How far the wait may extend the default timeout. It bounds the queue of a program that is
+   * always faster than its cluster.
+   */
+  static final Duration GRACE = Duration.ofMinutes(1);
 
   /** Until the endpoint has served a stream, each call that leaves the window is a unary RPC. */
   private static final int PROBING_CALLS_MAX = 64;
@@ -34,15 +40,24 @@ final class CallWindow {
     private final long itsGeneration = generation;
     private final long enteredNanos = clock.getAsLong();
     private final int weight;
+    private final long extensionNanos;
 
     /** Requires the lock. */
-    private Slot(int weight) {
+    private Slot(int weight, long extensionNanos) {
       this.weight = weight;
+      this.extensionNanos = extensionNanos;
       used += weight;
     }
 
+    /** Returns how far the call's wait has moved its deadline. */
+    Duration extension() {
+      return Duration.ofNanos(extensionNanos);
+    }
+
     void succeeded() {
-      lastDurationNanos = clock.getAsLong() - enteredNanos;
+      long now = clock.getAsLong();
+      succeededNanos = now;
+      lastDurationNanos = now - enteredNanos;
     }
 
     /** Frees the call's place. Each call must do this once. */
@@ -61,7 +76,54 @@ final class CallWindow {
     }
   }
 
-  private record Waiting(int weight, long deadlineNanos, long timeoutNanos) {}
+  /** A call in the queue. Its mutable state requires the lock. */
+  private final class Waiting {
+    private final CompletableFuture<Slot> result = new CompletableFuture<>();
+    private final long queuedNanos = clock.getAsLong();
+    private final int weight;
+    private final long timeoutNanos;
+    private final long graceNanos;
+    private long extensionNanos;
+
+    private Waiting(int weight, Duration timeout, Duration grace) {
+      this.weight = weight;
+      this.timeoutNanos = timeout.toNanos();
+      this.graceNanos = grace.toNanos();
+    }
+
+    /**
+     * Extends the deadline by the wait, and returns the time until then. Only the wait up to the
+     * last success counts, so a call behind stuck calls still times out.
+     */
+    private long leftNanos() {
+      if (waiting.contains(this)) {
+        extensionNanos = Math.max(0, Math.min(succeededNanos - queuedNanos, graceNanos));
+      }
+      return timeoutNanos - (clock.getAsLong() - queuedNanos) + extensionNanos;
+    }
+
+    /** Times out after a delay that already includes the given extension, unless that has grown. */
+    private void startTimer(long delayNanos, long includedNanos) {
+      CompletableFuture<Void> timer = new CompletableFuture<>();
+      timer.thenRun(() -> onTimer(includedNanos));
+      timer.completeOnTimeout(null, delayNanos, TimeUnit.NANOSECONDS);
+      result.thenRun(() -> timer.cancel(false));
+    }
+
+    private void onTimer(long includedNanos) {
+      long leftNanos;
+      long currentNanos;
+      synchronized (CallWindow.this) {
+        leftNanos = leftNanos();
+        currentNanos = extensionNanos;
+      }
+      if (currentNanos > includedNanos && leftNanos > 0) {
+        startTimer(leftNanos, currentNanos);
+      } else {
+        result.complete(null);
+      }
+    }
+  }
 
   private final LongSupplier clock;
 
@@ -69,7 +131,7 @@ final class CallWindow {
   private final boolean isLarge;
 
   /** The waiting calls in order. */
-  private final Map<CompletableFuture<Slot>, Waiting> waiting = new LinkedHashMap<>();
+  private final Set<Waiting> waiting = new LinkedHashSet<>();
 
   /** The weight of the calls that entered since the window last gave up on stuck calls. */
   private long used;
@@ -78,12 +140,14 @@ final class CallWindow {
   private int limit;
   private long progressNanos;
   private volatile long lastDurationNanos;
+  private volatile long succeededNanos;
   private boolean checkScheduled;
   private boolean admitting;
 
   private CallWindow(LongSupplier clock, boolean isLarge) {
     this.clock = clock;
     this.isLarge = isLarge;
+    this.succeededNanos = clock.getAsLong();
     this.limit = isLarge ? LARGE_BYTES_MAX : Batcher.CALLS_MAX;
   }
 
@@ -97,7 +161,7 @@ final class CallWindow {
 
   /** Returns null if the call must wait. */
   synchronized Slot tryEnter(int bytes) {
-    return waiting.isEmpty() && hasRoom(weightOf(bytes)) ? new Slot(weightOf(bytes)) : null;
+    return waiting.isEmpty() && hasRoom(weightOf(bytes)) ? new Slot(weightOf(bytes), 0) : null;
   }
 
   private int weightOf(int bytes) {
@@ -109,22 +173,23 @@ final class CallWindow {
   }
 
   /**
-   * Waits for a slot. The future completes with null after the timeout, and the caller can complete
-   * it with null to stop waiting.
+   * Waits for a slot. The future completes with null after the timeout, which the wait can extend
+   * by up to the grace. The caller can complete it with null to stop waiting.
    */
-  CompletableFuture<Slot> await(int bytes, Duration timeout) {
-    CompletableFuture<Slot> waiter = new CompletableFuture<>();
+  CompletableFuture<Slot> await(int bytes, Duration timeout, Duration grace) {
+    Waiting call = new Waiting(weightOf(bytes), timeout, grace);
     synchronized (this) {
       long now = clock.getAsLong();
       if (waiting.isEmpty()) {
         progressNanos = now;
       }
-      waiting.put(waiter, new Waiting(weightOf(bytes), now + timeout.toNanos(), timeout.toNanos()));
+      waiting.add(call);
       scheduleCheck(now);
     }
-    waiter.thenRun(() -> remove(waiter));
+    call.result.thenRun(() -> remove(call));
     admit();
-    return waiter.completeOnTimeout(null, timeout.toNanos(), TimeUnit.NANOSECONDS);
+    call.startTimer(call.timeoutNanos, 0);
+    return call.result;
   }
 
   synchronized boolean hasWaiting() {
@@ -144,8 +209,8 @@ final class CallWindow {
     admit();
   }
 
-  private synchronized void remove(CompletableFuture<Slot> waiter) {
-    waiting.remove(waiter);
+  private synchronized void remove(Waiting call) {
+    waiting.remove(call);
   }
 
   /** Requires the lock. It doesn't use the client's timer, which stops when the client closes. */
@@ -184,7 +249,7 @@ final class CallWindow {
       admitting = true;
     }
     while (true) {
-      Map.Entry<CompletableFuture<Slot>, Waiting> oldest;
+      Waiting oldest;
       Slot slot;
       synchronized (this) {
         oldest = takeOldest();
@@ -192,30 +257,29 @@ final class CallWindow {
           admitting = false;
           return;
         }
-        slot = new Slot(oldest.getValue().weight());
+        slot = new Slot(oldest.weight, oldest.extensionNanos);
       }
-      if (!oldest.getKey().complete(slot)) {
+      if (!oldest.result.complete(slot)) {
         slot.release();
       }
     }
   }
 
   /** Returns null if the window is full or no call can be sent. Requires the lock. */
-  private Map.Entry<CompletableFuture<Slot>, Waiting> takeOldest() {
-    Iterator<Map.Entry<CompletableFuture<Slot>, Waiting>> all = waiting.entrySet().iterator();
+  private Waiting takeOldest() {
+    Iterator<Waiting> all = waiting.iterator();
     while (all.hasNext()) {
-      Map.Entry<CompletableFuture<Slot>, Waiting> next = Map.Entry.copyOf(all.next());
-      Waiting call = next.getValue();
-      if (!hasRoom(call.weight())) {
+      Waiting call = all.next();
+      if (!hasRoom(call.weight)) {
         return null;
       }
+      long leftNanos = call.leftNanos();
       all.remove();
       // A call that has less time left would probably end with an unknown outcome.
       long needed =
-          Math.max(
-              call.timeoutNanos() / 10, Math.min(2 * lastDurationNanos, call.timeoutNanos() / 2));
-      if (call.deadlineNanos() - clock.getAsLong() > needed) {
-        return next;
+          Math.max(call.timeoutNanos / 10, Math.min(2 * lastDurationNanos, call.timeoutNanos / 2));
+      if (leftNanos > needed) {
+        return call;
       }
     }
     return null;

@@ -29,6 +29,7 @@ final class Engine {
   private final EndpointPool pool;
   private final RetryPolicy policy;
   private final Duration timeout;
+  private final Duration grace;
   private final Executor executor;
   private final Optional<ExecutorService> ownedExecutor;
   private final ScheduledExecutorService timer;
@@ -45,6 +46,7 @@ final class Engine {
       EndpointPool pool,
       RetryPolicy policy,
       Duration timeout,
+      Duration grace,
       Executor executor,
       Optional<ExecutorService> ownedExecutor,
       ScheduledExecutorService timer,
@@ -56,6 +58,7 @@ final class Engine {
     this.pool = pool;
     this.policy = policy;
     this.timeout = timeout;
+    this.grace = grace;
     this.executor = executor;
     this.ownedExecutor = ownedExecutor;
     this.timer = timer;
@@ -162,6 +165,17 @@ final class Engine {
     }
     Duration left = Duration.ofNanos(Math.max(0, deadline.timeRemaining(TimeUnit.NANOSECONDS)));
     return left.compareTo(timeout) < 0 ? left : timeout;
+  }
+
+  /** Returns how far waiting in a {@link CallWindow} may still extend an operation's timeout. */
+  Duration graceOf(Attempts attempts, Context context) {
+    long nanos = grace.minus(attempts.extension()).toNanos();
+    Deadline deadline = context.getDeadline();
+    if (deadline != null) {
+      long leftNanos = deadline.timeRemaining(TimeUnit.NANOSECONDS);
+      nanos = Math.min(nanos, leftNanos - attempts.remaining().toNanos());
+    }
+    return Duration.ofNanos(Math.max(0, nanos));
   }
 
   /** Returns how long an update waits after losing a race. See {@link RetryPolicy#raceBackoff}. */

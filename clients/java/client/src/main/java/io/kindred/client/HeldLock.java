@@ -180,6 +180,12 @@ public final class HeldLock implements AutoCloseable {
 
   /** Renews the lease periodically until the lock is closed or lost. */
   void keep() {
+    // Connect in advance, because a node that is busy with a burst is slow to accept a connection.
+    for (Endpoint endpoint : engine.pool().seeds()) {
+      if (endpoint.isReady()) {
+        endpoint.leaseCalls().prepare();
+      }
+    }
     // A slow renewal may still succeed, so it isn't canceled. A second one starts alongside it.
     renewAt(interval);
     renewAt(interval.multipliedBy(2));

@@ -35,6 +35,7 @@ public final class KindredClientBuilder {
   private final List<String> endpoints = new ArrayList<>();
   private final Map<String, Resolver> resolvers = new HashMap<>();
   private Duration timeout = DEFAULT_TIMEOUT;
+  private Duration grace = CallWindow.GRACE;
   private int attempts = DEFAULT_ATTEMPTS;
   private Optional<ChannelCredentials> credentials = Optional.empty();
   private Optional<Supplier<String>> token = Optional.empty();
@@ -119,8 +120,9 @@ public final class KindredClientBuilder {
   }
 
   /**
-   * Sets the timeout for each operation, including retries. Default: 5 s. The server caps timeouts
-   * at its own limit, which is 10 s by default.
+   * Sets the timeout for each operation, including retries. Default: 5 s, plus up to a minute in
+   * which the call waits for the client's other calls to succeed. The server caps timeouts at its
+   * own limit, which is 10 s by default.
    *
    * @param limit a positive duration
    * @return this builder
@@ -130,6 +132,7 @@ public final class KindredClientBuilder {
       throw new IllegalArgumentException("timeout must be positive, got " + limit);
     }
     timeout = limit;
+    grace = Duration.ZERO;
     return this;
   }
 
@@ -432,6 +435,7 @@ public final class KindredClientBuilder {
             pool,
             policy,
             timeout,
+            grace,
             callbacks,
             owned,
             timer,

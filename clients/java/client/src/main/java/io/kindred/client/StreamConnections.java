@@ -53,6 +53,15 @@ final class StreamConnections {
     return new Lease(connection);
   }
 
+  /** Starts to connect, unless a connection has room or the client is closed. */
+  synchronized void prepare() {
+    if (!closed) {
+      Lease lease = lease();
+      lease.channel().getState(true);
+      lease.release();
+    }
+  }
+
   /** Returns the number of open streams. */
   synchronized int streams() {
     return connections.stream().mapToInt(connection -> connection.streams).sum();

@@ -12,6 +12,7 @@ import io.kindred.v1.ConsistencyLevel;
 import io.kindred.v1.DeleteRequest;
 import io.kindred.v1.GetBucketRequest;
 import io.kindred.v1.Operation;
+import io.kindred.v1.PutRequest;
 import io.kindred.v1.TouchRequest;
 import io.kindred.v1.TransactRequest;
 import io.kindred.v1.UpdateRequest;
@@ -299,13 +300,16 @@ final class UnaryOperation<Q, R, T> {
       Batcher batcher = isLarge() ? null : endpoint.batcher(engine.batching().get());
       CallWindow window = batcher == null ? endpoint.largeCalls() : batcher.window();
       slot.set(window.tryEnter(Uploads.bytesOf(request)));
-      if (slot.get() != null || batcher != null && batcher.isOff()) {
+      // The put that acquires a lock never waits, because the lease counts from before the wait.
+      boolean takesLock = request instanceof PutRequest put && put.hasWaiterId();
+      if (slot.get() != null || takesLock || batcher != null && batcher.isOff()) {
         send(batcher);
         return;
       }
       fetchToken();
       CompletableFuture<CallWindow.Slot> admitted =
-          window.await(Uploads.bytesOf(request), attempts.remaining());
+          window.await(
+              Uploads.bytesOf(request), attempts.remaining(), engine.graceOf(attempts, context));
       waiting = admitted;
       Context.CancellationListener listener = canceled -> admitted.complete(null);
       context.addListener(listener, Runnable::run);
@@ -316,6 +320,9 @@ final class UnaryOperation<Q, R, T> {
           given -> {
             context.removeListener(listener);
             slot.set(given);
+            if (given != null) {
+              attempts.extend(given.extension());
+            }
             context.run(() -> guarded(() -> afterWait(batcher)));
           },
           engine.results());

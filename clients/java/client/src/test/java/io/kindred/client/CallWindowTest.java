@@ -1,5 +1,6 @@
 package io.kindred.client;
 
+import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -17,9 +18,10 @@ class CallWindowTest {
   @Test
   void admitsLargeCallsByTheirBytesInOrder() {
     CallWindow.Slot huge = window.tryEnter(8 << 20);
-    CompletableFuture<CallWindow.Slot> first = window.await((4 << 20) - (64 << 10), HOUR);
-    CompletableFuture<CallWindow.Slot> second = window.await(1, HOUR);
-    CompletableFuture<CallWindow.Slot> third = window.await(1, HOUR);
+    CompletableFuture<CallWindow.Slot> first =
+        window.await((4 << 20) - (64 << 10), HOUR, Duration.ZERO);
+    CompletableFuture<CallWindow.Slot> second = window.await(1, HOUR, Duration.ZERO);
+    CompletableFuture<CallWindow.Slot> third = window.await(1, HOUR, Duration.ZERO);
     assertFalse(first.isDone());
     huge.release();
     assertTrue(first.isDone() && second.isDone());
@@ -29,12 +31,28 @@ class CallWindowTest {
   @Test
   void holdsBackACallThatWouldProbablyTimeOutInFlight() {
     CallWindow.Slot slow = window.tryEnter(4 << 20);
-    CompletableFuture<CallWindow.Slot> hasty = window.await(1, HOUR);
-    CompletableFuture<CallWindow.Slot> patient = window.await(1, HOUR.multipliedBy(2));
+    CompletableFuture<CallWindow.Slot> hasty = window.await(1, HOUR, Duration.ZERO);
+    CompletableFuture<CallWindow.Slot> patient =
+        window.await(1, HOUR.multipliedBy(2), Duration.ZERO);
     nanos = Duration.ofMinutes(40).toNanos();
     slow.succeeded();
     slow.release();
     assertFalse(hasty.isDone());
     assertTrue(patient.isDone());
+  }
+
+  @Test
+  void extendsTheDeadlineByTheWaitUpToTheLastSuccess() {
+    CallWindow.Slot succeeding = window.tryEnter(1);
+    final CallWindow.Slot failing = window.tryEnter(1);
+    final CompletableFuture<CallWindow.Slot> capped = window.await(4 << 20, HOUR, HOUR);
+    final CompletableFuture<CallWindow.Slot> patient = window.await(1, HOUR, Duration.ofHours(9));
+    nanos = Duration.ofHours(3).toNanos();
+    succeeding.succeeded();
+    succeeding.release();
+    nanos += Duration.ofMinutes(10).toNanos();
+    failing.release();
+    assertFalse(capped.isDone());
+    assertEquals(Duration.ofHours(3), patient.getNow(null).extension());
   }
 }
