@@ -63,6 +63,7 @@ export interface ProxyStep {
     | 'delay'
     | 'throttle'
     | 'measure'
+    | 'count'
     | 'redirect'
     | 'heal';
   /** For `redirect`: the node that new connections lead to. */
@@ -77,6 +78,8 @@ export interface ProxyStep {
   readonly bytesPerSecond?: number | undefined;
   /** For `measure`: the most bytes that the proxies together may have carried since `throttle`. */
   readonly bytesMax?: number | undefined;
+  /** For `count`: the fewest connections that each proxy must have open. */
+  readonly connectionsMin?: number | undefined;
 }
 
 /** Sets the scripted node's next responses. Requests after those succeed. */
@@ -282,13 +285,25 @@ const step: z.ZodType<Step> = z.union([
   z.strictObject({ node: nodeName, do: z.enum(['kill', 'start', 'pause', 'resume', 'drain']) }),
   z.strictObject({
     proxy: z.union([nodeName, z.enum(['scripted', 'all'])]),
-    do: z.enum(['reset', 'refuse', 'stall', 'forget', 'delay', 'throttle', 'measure', 'redirect', 'heal']),
+    do: z.enum([
+      'reset',
+      'refuse',
+      'stall',
+      'forget',
+      'delay',
+      'throttle',
+      'measure',
+      'count',
+      'redirect',
+      'heal',
+    ]),
     to: z.union([nodeName, z.literal('scripted')]).optional(),
     direction: z.enum(['requests', 'answers']).optional(),
     ms: z.number().int().positive().optional(),
     afterBytes: z.number().int().positive().optional(),
     bytesPerSecond: z.number().int().positive().optional(),
     bytesMax: z.number().int().positive().optional(),
+    connectionsMin: z.number().int().positive().optional(),
   }),
   z.strictObject({
     script: z.array(reply),

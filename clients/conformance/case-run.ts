@@ -117,7 +117,9 @@ class CaseRun {
       else if (step.do === 'delay') proxy.delay(step.direction ?? 'answers', step.ms ?? 0);
       else if (step.do === 'throttle') proxy.throttle(step.bytesPerSecond ?? Number.POSITIVE_INFINITY);
       else if (step.do === 'redirect') proxy.redirect(this.#bed.proxy(step.to ?? name));
-      else await proxy[step.do]();
+      else if (step.do !== 'count') await proxy[step.do]();
+      else if (proxy.connections < (step.connectionsMin ?? 0))
+        throw new Error(`${name} has only ${proxy.connections} connections`);
     }
   }
 

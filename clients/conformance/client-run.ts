@@ -185,7 +185,8 @@ export class ClientRun {
     const client = `${this.#prefix}${filled['client'] ?? 'main'}`;
     filled['client'] = client;
     if (op === 'connect') {
-      filled['timeoutMs'] ??= timeoutMs;
+      if (filled['timeoutMs'] === 'default') delete filled['timeoutMs'];
+      else filled['timeoutMs'] ??= timeoutMs;
       const endpoints = (filled['endpoints'] ?? this.#bed.names) as readonly string[];
       if (!('url' in filled)) filled['endpoints'] = endpoints.map((name) => this.#bed.endpoint(name));
       this.#clients.add(client);

@@ -68,6 +68,11 @@ export class FaultProxy extends TcpProxy {
     }
   }
 
+  /** Each connection has a socket to the client and one to the node. */
+  get connections(): number {
+    return this.openSockets.size / 2;
+  }
+
   get carriedBytes(): number {
     return this.#links.requests.bytes + this.#links.answers.bytes;
   }
