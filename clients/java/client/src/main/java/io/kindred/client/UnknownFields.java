@@ -154,11 +154,13 @@ final class UnknownFields {
         throw cannotKeep();
       }
       for (String name : stored.keySet()) {
-        if (base.has(name) && result.has(name)) {
-          result.add(name, merge(stored.get(name), base.get(name), result.get(name)));
-        } else if (result.has(name) && stored.get(name).isJsonObject()) {
+        if (stored.get(name) instanceof JsonObject fields
+            && result.get(name) instanceof JsonObject after
+            && (!base.has(name) || base.get(name).isJsonNull())) {
           // A type adapter may omit an object while its known fields have their defaults.
-          result.add(name, merge(stored.get(name), new JsonObject(), result.get(name)));
+          mergeFields(fields, new JsonObject(), after);
+        } else if (base.has(name) && result.has(name)) {
+          result.add(name, merge(stored.get(name), base.get(name), result.get(name)));
         } else if (!base.has(name) && !result.has(name) && keeps.test(name)) {
           result.add(name, stored.get(name));
         }
