@@ -67,7 +67,10 @@ export class RowQueue {
     if (state === undefined) throw new MalformedError('unknown state of a key');
     if (last !== undefined && order(last, recordKey) >= 0) throw new MalformedError('keys are out of order');
     const isLast = reader.remaining === 0;
-    if (isLast && (!isInRange(this.#range, recordKey) || order(recordKey, this.through ?? recordKey) > 0))
+    if (
+      (isLast && !isInRange(this.#range, recordKey)) ||
+      (this.through && order(recordKey, this.through) > 0)
+    )
       throw new MalformedError('keys are outside the page');
     this.head = { recordKey, partition, state, proof, record };
   }
