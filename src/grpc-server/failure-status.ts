@@ -237,8 +237,8 @@ const statuses: {
     reason: ErrorReason.ERROR_REASON_REPLICA_FAILURE,
     outcome: 'unknown',
     message:
-      'the purge was applied, but not every replica has confirmed it, so a read at a weak level may still return the purged values. ' +
-      'A replica gets the purge when it is repaired. To be sure, purge the key again when all replicas are up',
+      'the purge was applied, but not every replica has confirmed it, so a read may still return an earlier value. ' +
+      'When all replicas are up, purge the key again with a new request ID',
   }),
   'may-be-touched': (_failure, operation) => ({
     code: status.ABORTED,

@@ -1,13 +1,15 @@
-import type { Coordination, WriteOperation } from '../coordinator/operation.ts';
+import type { WriteOperation } from '../coordinator/operation.ts';
 import type { Dot } from '../core/causality/clocks.ts';
-import { emptyContext } from '../core/causality/record.ts';
+import { emptyContext, isLive, type VersionedRecord } from '../core/causality/record.ts';
+import { stateAt } from '../core/crdt/typed-state.ts';
 import { OperationError } from '../core/failure.ts';
+import { historyIn } from '../core/history/merge-history.ts';
 import type { DeleteRequest, DeleteResponse } from '../gen/kindred/v1/kv.ts';
 import { requirePurgeSupport } from './linearizable/key-changes.ts';
 import { requireNoCondition } from './linearizable/linearizable-options.ts';
 import { deleteLinearizable } from './linearizable/linearizable-writes.ts';
 import type { NamedKey } from './named-key.ts';
-import type { ClientOperation, OperationRun } from './operation.ts';
+import type { ClientOperation, OperationDependencies, OperationRun } from './operation.ts';
 import { readStateOf } from './read-response.ts';
 import { causalityOf, keepsLaterOf, requestIdOf } from './request-options.ts';
 import { existedIn, writeResponse } from './write-response.ts';
@@ -40,10 +42,14 @@ async function deleteReplicated(
   const { options, returnPrevious } = request;
   requireNoCondition(request);
   const keepsLater = keepsLaterOf(request);
+  const causality = causalityOf(request.causality, key.bucket, key.recordKey, node.tokens);
+  const addsSibling = causality.kind === 'blind' && causality.mode === 'add-sibling';
   const intent = {
     kind: 'write',
     value: undefined,
-    causality: causalityOf(request.causality, key.bucket, key.recordKey, node.tokens),
+    // As a sibling, a purge would leave the value in place.
+    causality:
+      addsSibling && request.purge === true ? ({ kind: 'blind', mode: 'overwrite' } as const) : causality,
     expiry: { kind: 'never' },
     requestId: requestIdOf(options?.requestId, 'options.request_id'),
     isRetry: run.retryMark,
@@ -58,7 +64,7 @@ async function deleteReplicated(
   const write: WriteOperation = request.purge === true ? { ...asked, durability: 'sync-quorum' } : asked;
   const result = await node.coordination.write(write);
   if (result.kind === 'forwarded') return run.forwarded(result);
-  if (request.purge === true) await confirmPurge(node.coordination, write, result.dot);
+  if (request.purge === true) await confirmPurge(node, write, result.dot, causality.kind === 'blind');
   const response = writeResponse(result, key.recordKey, node, returnPrevious);
   if (response.previous !== undefined) return { ...response, existed: existedIn(response.previous) };
   if (result.hasRead !== true || result.report.replayed) return response;
@@ -70,16 +76,29 @@ async function deleteReplicated(
  * so that one replica's outage doesn't keep a secret on the others. Rejects with OperationError.
  */
 async function confirmPurge(
-  coordination: Coordination,
-  { bucket, recordKey, strength: { region }, deadlineMs, span }: WriteOperation,
+  { coordination, clusterTime }: OperationDependencies,
+  { bucket: settings, recordKey, strength: { region }, deadlineMs, span }: WriteOperation,
   dot: Dot,
+  isOfWholeKey: boolean,
 ): Promise<void> {
+  const bucket = { ...settings, durability: 'sync-quorum' } as const;
   const strength = { kind: 'level', level: 'all', region } as const;
   const minContext = { ...emptyContext, dots: [dot] };
-  try {
-    // This read repairs the replicas that are behind, and waits for them.
-    await coordination.read({ bucket, recordKey, strength, fallback: [], minContext, deadlineMs, span });
-  } catch (error) {
-    throw error instanceof OperationError ? new OperationError({ kind: 'purge-unconfirmed' }) : error;
-  }
+  const unconfirmed = new OperationError({ kind: 'purge-unconfirmed' });
+  // This read repairs the replicas that are behind, and waits for them.
+  const { record } = await coordination
+    .read({ bucket, recordKey, strength, fallback: [], minContext, deadlineMs, span })
+    .catch((error: unknown) => Promise.reject(error instanceof OperationError ? unconfirmed : error));
+  if (isOfWholeKey && record !== undefined && hasEarlierValue(record, clusterTime.nowMicros()))
+    throw unconfirmed;
+}
+
+/** A value survives a purge as its sibling if only a replica that the purge couldn't read had that value. */
+function hasEarlierValue(record: VersionedRecord, nowMicros: number): boolean {
+  const { purgedAt } = historyIn(record);
+  const changedAt = stateAt(record.state, nowMicros)?.changedAt;
+  return (
+    (changedAt !== undefined && changedAt <= purgedAt) ||
+    record.versions.some((version) => isLive(version, nowMicros) && version.writtenAt < purgedAt)
+  );
 }

@@ -158,8 +158,8 @@ export const brokenExpiry: readonly BrokenVersion[] = [
     patches: [
       {
         file: 'src/watch/api/client-watch.ts',
-        was: 'this.#deps.clusterTime.nowMicros()',
-        becomes: 'this.#deps.env.clock.wallMicros()',
+        was: 'nowMicros: this.#deps.clusterTime.nowMicros()',
+        becomes: 'nowMicros: this.#deps.env.clock.wallMicros()',
       },
     ],
   },

@@ -245,6 +245,27 @@ test.for(['siblings', 'last-write-wins'])(
   },
 );
 
+test("a retried purge fails if a replica has returned with a value that the purge didn't see", async () => {
+  cluster = await SimulatedCluster.start({ buckets: [{ name: 'default', history: 9 }] });
+  const purge = (number: number) => cluster.delete('n1', 'k', { purge: true, ...withId(number) });
+  const calls = cluster.hold(({ from, call }) => from === 'n3' && /^merge/.test(call.$case));
+  await cluster.put('n3', 'k', 'secret', at('one'));
+  await cluster.stop('n3');
+  await expect(purge(1)).rejects.toThrow('the purge was applied, but');
+  await cluster.start('n3');
+  await expect(purge(1)).rejects.toThrow('with a new request ID');
+  calls.release();
+  await purge(2);
+  expect(isOnDisk('k', 'secret')).toBe(false);
+});
+
+test('a purge erases the value even if blind writes add siblings', async () => {
+  cluster = await SimulatedCluster.start({ buckets: [{ name: 'default', blind_write: 'add-sibling' }] });
+  await cluster.put('n1', 'k', 'secret', at('all'));
+  await cluster.delete('n1', 'k', { purge: true });
+  expect(isOnDisk('k', 'secret')).toBe(false);
+});
+
 test('the entry of an attached value expires with its lease, whichever write replaces it', async () => {
   cluster = await SimulatedCluster.start({ buckets: [{ ...bank, history: 20 }] });
   const { keyValue } = cluster.anyNode;
