@@ -63,13 +63,17 @@ export function namesOf<Name extends string>(choices: readonly Name[]): (text: s
   };
 }
 
-export function numberUpTo(most: number): (text: string) => number {
+export function numberUpTo(most: number, least = 0.1): (text: string) => number {
   return (text) => {
     const value = Number(text);
-    if (!(value >= 0.1 && value <= most))
-      throw new InvalidArgumentError(`must be a number from 0.1 to ${most}`);
+    if (!(value >= least && value <= most))
+      throw new InvalidArgumentError(`must be a number from ${least} to ${most}`);
     return value;
   };
+}
+
+export function factors(text: string): number[] {
+  return text.split(',').map(numberUpTo(100, 0));
 }
 
 export function seconds(text: string): number {

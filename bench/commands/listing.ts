@@ -1,6 +1,7 @@
 /** `bench listing` measures ordered scans and prefix deletes, and what the key index costs a put. */
 
-import { type Lister, openLister } from '../listing/listers.ts';
+import { type Caller, timeCall } from '../calls/call.ts';
+import { openCaller } from '../calls/callers.ts';
 import { measureTable, type TableOptions } from '../listing/table.ts';
 import { keyName } from '../load/request-template.ts';
 import { peak, untilIdle, withMemory } from '../profiling/server-usage.ts';
@@ -26,7 +27,7 @@ export interface ListingOptions extends TableOptions {
 interface Sized {
   readonly keys: number;
   readonly cluster: Cluster;
-  readonly lister: Lister;
+  readonly caller: Caller;
 }
 
 const rows = { table: measureTable, sizes: measureSizes, 'new-keys': measureNewKeys };
@@ -52,13 +53,13 @@ async function measureSizes(session: Session, card: Scorecard, options: ListingO
     const cluster = await session.own(`${keys} keys`, () =>
       startFilledKindred(session, { nodes, filled: ['default'], keys }),
     );
-    stores.push({ keys, cluster, lister: stack.use(await openLister('go', cluster)) });
+    stores.push({ keys, cluster, caller: stack.use(await openCaller('go', cluster)) });
   }
   for (const { cluster } of stores) await untilIdle(cluster, session.quick ? 1 : 120);
   const [large, small] = stores as [Sized, Sized];
   const prefix = keyName(storedValueBytes, 0).slice(0, -8);
-  const list = ({ lister }: Sized, name: 'keys' | 'values', limit: number): Promise<number> =>
-    lister.time({ name, bucket: 'default', prefix, limit }, limit);
+  const list = ({ caller }: Sized, name: 'keys' | 'values', limit: number): Promise<number> =>
+    timeCall(caller, { name, bucket: 'default', prefix, number: limit }, limit);
   for (const name of ['keys', 'values'] as const) {
     const page = async (store: Sized) => ({ pageMs: await list(store, name, pageKeys) });
     await alternating(stores, 5 * rounds, page);

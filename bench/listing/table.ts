@@ -4,6 +4,8 @@ import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { settled } from '../../test/support/clusters/settled.ts';
 import { checkoutOfRelease, hashOf } from '../../tools/releases.ts';
+import { type Caller, timeCall } from '../calls/call.ts';
+import { type InterfaceName, openCaller, supports } from '../calls/callers.ts';
 import { untilIdle } from '../profiling/server-usage.ts';
 import { whole } from '../report/format.ts';
 import { median } from '../report/median.ts';
@@ -15,10 +17,9 @@ import { notify, type Session, say } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { otherBucketTypes, startKindred } from '../targets/cluster-kindred.ts';
 import { startMachines } from '../targets/cluster-machines.ts';
-import { type Lister, type ListerName, type ListingCall, openLister, supports } from './listers.ts';
 
 export interface TableOptions {
-  readonly clients: readonly ListerName[];
+  readonly clients: readonly InterfaceName[];
   readonly buckets: readonly string[];
   /** The size of the large prefix. */
   readonly keys: number;
@@ -28,7 +29,9 @@ export interface TableOptions {
   readonly rounds: number;
 }
 
-interface Row extends Pick<ListingCall, 'name' | 'limit'> {
+interface Row {
+  readonly name: 'keys' | 'values' | 'count' | 'delete-prefix';
+  readonly limit?: number;
   readonly title: string;
   /** The number of keys under the row's prefix. */
   readonly keys: number;
@@ -41,16 +44,17 @@ interface Store {
   readonly name: string;
   readonly bucket: string;
   readonly cluster: Cluster;
-  readonly filler: Lister;
+  readonly filler: Caller;
 }
 
 interface Column {
   readonly store: Store;
-  readonly client: ListerName;
-  readonly lister: Lister;
+  readonly client: InterfaceName;
+  readonly caller: Caller;
 }
 
 const ownName = 'this checkout';
+const valueBytes = 100;
 /** Rows with more keys than this run fewer rounds. */
 const smallKeysMax = 1_000;
 
@@ -64,8 +68,8 @@ function rowsOf(keys: number): readonly Row[] {
     { title: `List ${many} keys`, name: 'keys', keys, target: 2 },
     { title: `List ${many} values`, name: 'values', keys, target: 3 },
     { title: `Count ${many} keys`, name: 'count', keys, target: 8 },
-    { title: 'Delete 1,000 keys by prefix', name: 'delete', keys: 1_000, target: 20 },
-    { title: `Delete ${many} keys by prefix`, name: 'delete', keys, target: 8 },
+    { title: 'Delete 1,000 keys by prefix', name: 'delete-prefix', keys: 1_000, target: 20 },
+    { title: `Delete ${many} keys by prefix`, name: 'delete-prefix', keys, target: 8 },
   ];
 }
 
@@ -82,12 +86,12 @@ export async function measureTable(session: Session, card: Scorecard, options: T
   let deletions = 0;
   for (const row of rows) {
     notify(row.title);
-    const time = async ({ store, client, lister }: Column): Promise<number> => {
-      if (!supports(client, row)) return Number.NaN;
-      const prefix = row.name === 'delete' ? `deleted-${deletions++}/` : `listed-${row.keys}/`;
-      if (row.name === 'delete') await fill(store, prefix, row.keys);
-      const call = { name: row.name, bucket: store.bucket, prefix, limit: row.limit };
-      return await lister.time(call, row.limit ?? row.keys);
+    const time = async ({ store, client, caller }: Column): Promise<number> => {
+      if (!supports(client, row.name)) return Number.NaN;
+      const prefix = row.name === 'delete-prefix' ? `deleted-${deletions++}/` : `listed-${row.keys}/`;
+      if (row.name === 'delete-prefix') await fill(store, prefix, row.keys);
+      const call = { name: row.name, bucket: store.bucket, prefix, number: row.limit };
+      return await timeCall(caller, call, row.limit ?? row.keys);
     };
     const [warmUps, rounds] = roundsOf(row, options.rounds);
     const times = await alternating(columns, warmUps + rounds, time);
@@ -112,12 +116,12 @@ export async function measureTable(session: Session, card: Scorecard, options: T
 /** Returns the numbers of unmeasured and measured rounds. */
 function roundsOf({ name, keys, limit = keys }: Row, rounds: number): [number, number] {
   const few = Math.ceil(rounds / 4);
-  if (name === 'delete') return keys > smallKeysMax ? [0, 1] : [few, few];
+  if (name === 'delete-prefix') return keys > smallKeysMax ? [0, 1] : [few, few];
   return limit > smallKeysMax ? [1, few] : [rounds, rounds];
 }
 
 async function fill({ bucket, cluster, filler }: Store, prefix: string, keys: number): Promise<void> {
-  await filler.time({ name: 'fill', bucket, prefix, limit: keys }, keys);
+  await timeCall(filler, { name: 'fill', bucket, prefix, number: keys, bytes: keys * valueBytes }, keys);
   await untilIdle(cluster, keys > smallKeysMax ? 10 : 1);
 }
 
@@ -129,21 +133,21 @@ async function openColumns(
   const columns: Column[] = [];
   const etcd = await session.cluster('etcd');
   if (etcd !== undefined) {
-    const lister = stack.use(await openLister('etcd', etcd));
+    const caller = stack.use(await openCaller('etcd', etcd));
     columns.push({
-      store: { name: 'etcd', bucket: '-', cluster: etcd, filler: lister },
+      store: { name: 'etcd', bucket: '-', cluster: etcd, filler: caller },
       client: 'go',
-      lister,
+      caller,
     });
   }
   for (const commit of new Set([undefined, options.commit])) {
     const name = commit ?? ownName;
     const cluster = await session.own(`table of ${name}`, () => start(session, { ...options, commit }));
-    const filler = stack.use(await openLister('go', cluster));
+    const filler = stack.use(await openCaller('go', cluster));
     const stores = options.buckets.map((bucket) => ({ name, bucket, cluster, filler }));
     for (const client of options.clients) {
-      const lister = client === 'go' ? filler : stack.use(await openLister(client, cluster));
-      columns.push(...stores.map((store) => ({ store, client, lister })));
+      const caller = client === 'go' ? filler : stack.use(await openCaller(client, cluster));
+      columns.push(...stores.map((store) => ({ store, client, caller })));
     }
   }
   return columns;

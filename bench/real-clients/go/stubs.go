@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// connectStubs returns a store that only puts. It uses generated stubs, and sends each call to the next node.
+// connectStubs returns a store without get. It uses generated stubs, and sends each call to the next node.
 func connectStubs(isEtcd bool, endpoints []string) (store, error) {
 	var connections []*grpc.ClientConn
 	for _, endpoint := range endpoints {
@@ -22,8 +22,9 @@ func connectStubs(isEtcd bool, endpoints []string) (store, error) {
 		connections = append(connections, connection)
 	}
 	var calls atomic.Int64
+	next := func() *grpc.ClientConn { return connections[int(calls.Add(1))%len(connections)] }
 	put := func(bucket, key string, value []byte) error {
-		connection := connections[int(calls.Add(1))%len(connections)]
+		connection := next()
 		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
 		if isEtcd {
@@ -32,5 +33,5 @@ func connectStubs(isEtcd bool, endpoints []string) (store, error) {
 		request := &kv.PutRequest{Key: &kv.Key{Bucket: bucket, Key: []byte(key)}, Value: &kv.Value{Data: value}}
 		return errorOf(kv.NewKeyValueServiceClient(connection).Put(ctx, request))
 	}
-	return store{put: put}, nil
+	return store{put: put, nextConnection: next}, nil
 }
