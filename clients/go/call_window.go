@@ -11,6 +11,9 @@ import (
 const (
 	// probingCallsMax is the size of the window until the endpoint has served a stream, because those calls are unary.
 	probingCallsMax = 64
+	// A success narrows the window if it took longer than windowSlow, and otherwise widens it. A full window would delay the
+	// renewals of locks inside a cold or busy cluster.
+	windowSlow = 500 * time.Millisecond
 	// windowStuck is how long calls may wait without any call ending. The calls in flight then stop counting, so that
 	// stuck calls can't block the endpoint.
 	windowStuck = time.Second
@@ -35,6 +38,8 @@ type callWindow struct {
 	mu sync.Mutex
 	// weight counts the calls that entered in the current generation, which ends when the window gives up on stuck calls.
 	weight, generation int
+	// heldBack is the part of the limit that only quick successes unlock.
+	heldBack int
 	// lastTook and succeededAt are the duration and the end of the last successful call.
 	lastTook    time.Duration
 	succeededAt time.Time
@@ -77,7 +82,7 @@ func (w *windowWaiter) left(now time.Time) time.Duration {
 }
 
 func (w *callWindow) hasRoom(weight int) bool {
-	return w.weight == 0 || w.weight+weight <= w.limit && (!w.probing || w.weight < probingCallsMax)
+	return w.weight == 0 || w.weight+weight <= w.limit-w.heldBack && (!w.probing || w.weight < probingCallsMax)
 }
 
 func (w *callWindow) take(weight int, now time.Time) windowSlot {
@@ -176,6 +181,11 @@ func (s *windowSlot) finish(succeeded bool) {
 	if succeeded {
 		w.succeededAt = time.Now()
 		w.lastTook = w.succeededAt.Sub(s.enteredAt)
+		if w.limit == batchedCallsMax && w.lastTook > windowSlow {
+			w.heldBack = min(w.heldBack+1, batchedCallsMax-probingCallsMax)
+		} else {
+			w.heldBack = max(w.heldBack-1, 0)
+		}
 	}
 	if s.generation == w.generation {
 		w.weight -= s.weight
@@ -193,7 +203,9 @@ func (w *callWindow) hasWaiting() bool {
 func (w *callWindow) setProbing(probing bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.probing = probing
+	if w.probing = probing; probing {
+		w.heldBack = batchedCallsMax - probingCallsMax
+	}
 	w.admit()
 }
 

@@ -14,7 +14,7 @@ import (
 
 // fill takes every slot of a window, and keeps it from giving up on them.
 func (w *callWindow) fill(t *testing.T) (slots []windowSlot) {
-	w.limit, w.stuck = batchedCallsMax, time.Hour
+	w.limit, w.heldBack, w.stuck = batchedCallsMax, 0, time.Hour
 	for range batchedCallsMax {
 		slots = append(slots, w.tryEnter(1))
 	}
@@ -46,6 +46,29 @@ func TestSuccessesExtendTheLimitOfAWaitingCall(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestWindowFollowsTheSpeedOfItsCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		window := callWindow{limit: batchedCallsMax}
+		window.setProbing(true)
+		window.setProbing(false)
+		var widths []int
+		for _, took := range []time.Duration{0, 0, 0, 0, time.Second, time.Second} {
+			var slots []windowSlot
+			for slot := window.tryEnter(1); slot.window != nil; slot = window.tryEnter(1) {
+				slots = append(slots, slot)
+			}
+			time.Sleep(took)
+			for _, slot := range slots {
+				slot.finish(true)
+			}
+			widths = append(widths, len(slots))
+		}
+		if got := fmt.Sprint(widths); got != "[64 128 256 512 512 64]" {
+			t.Errorf("the widths are %s", got)
+		}
+	})
 }
 
 func TestWindowAdmitsTheOldestCallThatHasTimeLeft(t *testing.T) {

@@ -19,6 +19,11 @@ pub(crate) const GRACE: Duration = Duration::from_secs(60);
 /// Until the endpoint has served a stream, each call that leaves the window is unary.
 const PROBING_CALLS_MAX: usize = 64;
 
+/// A success narrows the window if it took longer than this, and otherwise widens it. A full window would delay the
+/// renewals of locks inside a cold or busy cluster.
+const SLOW: Duration = Duration::from_millis(500);
+const HELD_BACK_MAX: usize = CALLS_MAX - PROBING_CALLS_MAX;
+
 /// If calls wait and none has ended for this long, those in flight stop counting, so that stuck calls can't block the
 /// endpoint.
 const STUCK: Duration = Duration::from_secs(1);
@@ -35,6 +40,8 @@ struct State {
     weight: usize,
     generation: u64,
     limit: usize,
+    /// The number of small calls that only quick successes unlock.
+    held_back: usize,
     weight_min: usize,
     /// The waiting calls by their number.
     waiting: BTreeMap<u64, Waiting>,
@@ -78,7 +85,8 @@ struct Admission {
 
 impl State {
     fn has_room(&self, weight: usize) -> bool {
-        self.weight == 0 || self.weight + weight <= self.limit
+        let is_paced = self.held_back > 0 && self.weight >= CALLS_MAX - self.held_back;
+        self.weight == 0 || (self.weight + weight <= self.limit && !is_paced)
     }
 
     /// Gives the free slots to the oldest calls.
@@ -130,6 +138,11 @@ impl Drop for Slot {
         if self.has_succeeded {
             state.succeeded_at = Instant::now();
             state.last_duration = state.succeeded_at - self.entered_at;
+            state.held_back = if state.stuck.is_some() && state.last_duration > SLOW {
+                HELD_BACK_MAX.min(state.held_back + 1)
+            } else {
+                state.held_back.saturating_sub(1)
+            };
         }
         state.release(self.generation, self.weight);
     }
@@ -168,6 +181,7 @@ impl CallWindow {
             weight: 0,
             generation: 0,
             limit,
+            held_back: 0,
             weight_min,
             waiting: BTreeMap::new(),
             last_number: 0,
@@ -232,6 +246,7 @@ impl CallWindow {
     pub(crate) fn set_probing(&self, is_probing: bool) {
         let mut state = lock(&self.0);
         state.limit = if is_probing {
+            state.held_back = HELD_BACK_MAX;
             PROBING_CALLS_MAX
         } else {
             CALLS_MAX
@@ -328,6 +343,23 @@ mod tests {
             assert_eq!(after.deadline, before.deadline + extension);
             assert_eq!(after.grace + extension, grace);
         }
+    }
+
+    #[tokio::test]
+    async fn follows_the_speed_of_its_calls() {
+        let window = CallWindow::for_small_calls();
+        window.set_probing(true);
+        window.set_probing(false);
+        let widths = [false, false, false, false, true, true].map(|is_slow| {
+            let slots: Vec<_> = std::iter::from_fn(|| window.try_enter(1)).collect();
+            let width = slots.len();
+            for mut slot in slots {
+                slot.entered_at = Instant::now() - if is_slow { 2 * SLOW } else { Duration::ZERO };
+                slot.succeeded();
+            }
+            width
+        });
+        assert_eq!(widths, [64, 128, 256, 512, 512, 64]);
     }
 
     #[tokio::test]

@@ -25,6 +25,14 @@ final class CallWindow {
   private static final int PROBING_CALLS_MAX = 64;
 
   /**
+   * A success narrows the window if it took longer than this, and otherwise widens it. A full
+   * window would delay the renewals of locks inside a cold or busy cluster.
+   */
+  private static final long SLOW_NANOS = TimeUnit.MILLISECONDS.toNanos(500);
+
+  private static final int HELD_BACK_MAX = Batcher.CALLS_MAX - PROBING_CALLS_MAX;
+
+  /**
    * If calls wait and none has ended for this long, those in flight stop counting, so that stuck
    * calls can't block the endpoint.
    */
@@ -58,6 +66,10 @@ final class CallWindow {
       long now = clock.getAsLong();
       succeededNanos = now;
       lastDurationNanos = now - enteredNanos;
+      boolean isSlow = !isLarge && now - enteredNanos > SLOW_NANOS;
+      synchronized (CallWindow.this) {
+        heldBack = isSlow ? Math.min(heldBack + 1, HELD_BACK_MAX) : Math.max(heldBack - 1, 0);
+      }
     }
 
     /** Frees the call's place. Each call must do this once. */
@@ -136,6 +148,9 @@ final class CallWindow {
   /** The weight of the calls that entered since the window last gave up on stuck calls. */
   private long used;
 
+  /** The number of small calls that only quick successes unlock. */
+  private int heldBack;
+
   private long generation;
   private int limit;
   private long progressNanos;
@@ -169,7 +184,7 @@ final class CallWindow {
   }
 
   private boolean hasRoom(int weight) {
-    return used == 0 || used + weight <= limit;
+    return used == 0 || (used + weight <= limit && (isLarge || used < Batcher.CALLS_MAX - heldBack));
   }
 
   /**
@@ -199,6 +214,7 @@ final class CallWindow {
   /** Narrows the window while the client checks whether the endpoint serves streams. */
   synchronized void narrow() {
     limit = PROBING_CALLS_MAX;
+    heldBack = HELD_BACK_MAX;
   }
 
   /** Ends {@link #narrow}. The caller must not hold a lock, because waiting calls may start. */

@@ -473,6 +473,7 @@ class BatchingTest {
   @Test
   void stopsCountingStuckCalls() throws Exception {
     busy();
+    widenWindow();
     hold(Batcher.CALLS_MAX);
     for (int i = 0; i < Batcher.CALLS_MAX - (Batcher.CALLS_MIN - 1); i++) {
       received.take();
@@ -488,8 +489,17 @@ class BatchingTest {
     return client.engine().pool().at(of.name()).batcher(client.engine().batching().get());
   }
 
+  private void widenWindow() {
+    for (int i = 0; i < Batcher.CALLS_MAX; i++) {
+      CallWindow.Slot slot = batcher(node).window().tryEnter(0);
+      slot.succeeded();
+      slot.release();
+    }
+  }
+
   /** Takes the window's free slots, and returns one of them. */
   private CallWindow.Slot fillWindow() {
+    widenWindow();
     CallWindow.Slot slot = batcher(node).window().tryEnter(0);
     // The thread that ended the probe may not have widened the window yet.
     for (int taken = 1; taken < Batcher.CALLS_MAX / 2; taken++) {

@@ -5,7 +5,11 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 
 class CallWindowTest {
@@ -26,6 +30,23 @@ class CallWindowTest {
     huge.release();
     assertTrue(first.isDone() && second.isDone());
     assertFalse(third.isDone());
+  }
+
+  @Test
+  void followsTheSpeedOfItsCalls() {
+    CallWindow small = CallWindow.forSmallCalls(() -> nanos);
+    small.narrow();
+    small.widen();
+    List<Integer> widths = new ArrayList<>();
+    for (int seconds : List.of(0, 0, 0, 0, 1, 1)) {
+      List<CallWindow.Slot> slots =
+          Stream.generate(() -> small.tryEnter(0)).takeWhile(Objects::nonNull).toList();
+      nanos += Duration.ofSeconds(seconds).toNanos();
+      slots.forEach(CallWindow.Slot::succeeded);
+      slots.forEach(CallWindow.Slot::release);
+      widths.add(slots.size());
+    }
+    assertEquals(List.of(64, 128, 256, 512, 512, 64), widths);
   }
 
   @Test
