@@ -184,7 +184,8 @@ final class CallWindow {
   }
 
   private boolean hasRoom(int weight) {
-    return used == 0 || (used + weight <= limit && (isLarge || used < Batcher.CALLS_MAX - heldBack));
+    return used == 0
+        || (used + weight <= limit && (isLarge || used < Batcher.CALLS_MAX - heldBack));
   }
 
   /**

@@ -263,6 +263,7 @@ class BatchingTest {
   @Test
   void givesConcurrentCallsTheirOwnResults() throws Exception {
     busy();
+    widenWindow();
     List<CompletableFuture<GetResult>> gets = new ArrayList<>();
     for (int i = 0; i < 100; i++) {
       gets.add(client.get(Key.of("default", "key" + i)));
