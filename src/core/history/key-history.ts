@@ -6,6 +6,7 @@
  * linearizable record may be uncommitted, locked or attached to a lease, so read such a key again before you act on it.
  */
 
+import { equalBytes } from '../bytes.ts';
 import { compareDots, type Dot, dotText, sameDot } from '../causality/clocks.ts';
 import { hasLiveState, type VersionedRecord } from '../causality/record.ts';
 import type { Bucket } from '../layout/bucket.ts';
@@ -111,19 +112,18 @@ function replacedAt(entry: Entry, newestFirst: readonly Entry[], policy: Bucket[
 function distinct(spans: readonly Span[], policy?: Bucket['conflictPolicy']): readonly PastWrite[] {
   const listed = spans.filter(({ kind }) => kind === 'listed');
   const ordered = policy === 'siblings' ? listed.toReversed() : listed;
-  const shown = new Map<string, PastWrite>();
-  for (const { write, request } of ordered) {
-    // A client can reuse a request ID for another value by mistake.
-    const name = `${request} ${checksumOf(write.value)}`;
-    const other = shown.get(name);
-    if (other === undefined || (write.isCurrent && !other.isCurrent)) shown.set(name, write);
-  }
-  const kept = new Set(shown.values());
-  return listed.map(({ write }) => write).filter((write) => kept.has(write));
+  const shown = new Set<Span | undefined>();
+  for (const attempts of Map.groupBy(ordered, ({ request }) => request).values())
+    for (const { write } of attempts) {
+      // A client can reuse a request ID for another value by mistake.
+      const same = attempts.filter((other) => isSameValue(other.write.value, write.value));
+      shown.add(same.find((other) => other.write.isCurrent) ?? same[0]);
+    }
+  return listed.filter((span) => shown.has(span)).map(({ write }) => write);
 }
 
-function checksumOf(value: Uint8Array | undefined): number {
-  return value?.reduce((sum, byte) => (Math.imul(sum, 31) + byte) >>> 0, 1) ?? -1;
+function isSameValue(a: Uint8Array | undefined, b: Uint8Array | undefined): boolean {
+  return a === b || (a !== undefined && b !== undefined && equalBytes(a, b));
 }
 
 export function stateAtTime({ spans, reaches, hasCrdt }: KeyHistory, micros: number): PastState {
