@@ -10,19 +10,26 @@ const pieceLength = 8 * 1024;
 /** The allowance for punctuation, and for a number or a flag. */
 const valueLength = 4;
 
-/** Returns the approximate length of a value's JSON before escaping, which is also a measure of the value's memory. */
-export function unescapedLength(json: unknown): number {
+/**
+ * Returns the approximate length of a value's JSON before escaping, which is also a measure of the value's memory. It stops counting once
+ * the length exceeds `limit`.
+ */
+export function unescapedLength(json: unknown, limit: number = Number.POSITIVE_INFINITY): number {
   if (typeof json === 'string') return valueLength + json.length;
   let length = valueLength;
-  if (Array.isArray(json)) for (const item of json) length += unescapedLength(item);
-  else if (typeof json === 'object' && json !== null)
-    for (const [name, member] of Object.entries(json))
-      if (member !== undefined) length += name.length + unescapedLength(member);
+  if (Array.isArray(json))
+    for (let at = 0; at < json.length && length <= limit; at++) length += unescapedLength(json[at], limit);
+  else if (typeof json === 'object')
+    // `Object.entries` would allocate an array for each member, which dominates the cost of a listing.
+    for (const name in json) {
+      const member: unknown = json[name as keyof typeof json];
+      if (member !== undefined) length += name.length + unescapedLength(member, limit);
+    }
   return length;
 }
 
 export function isOnePiece(json: unknown): boolean {
-  return unescapedLength(json) <= pieceLength;
+  return unescapedLength(json, pieceLength) <= pieceLength;
 }
 
 /** Yields the JSON of plain objects, arrays and primitives. */
