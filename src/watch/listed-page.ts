@@ -42,7 +42,8 @@ const nothing = new Uint8Array(0);
 const start: ListPosition = { partition: 0, after: nothing };
 /** A page opens its partitions in groups that grow from this size, because a large range fills the page from the first few. */
 const partitionsFirst = 16;
-const entriesExpected = 64;
+/** A page of small values has about this many keys, so it needs one round trip to the storage thread. */
+const entriesExpected = 256;
 /** A skipped key counts a little, which bounds the time that a page takes. */
 const skippedWeight = 4;
 
