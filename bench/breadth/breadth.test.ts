@@ -30,13 +30,19 @@ test('scaled inputs ascend, and stay between the small input and the limit', () 
 });
 
 test('the report lists the worst ratio first, and counts slow rows and steep growth', () => {
-  const row = (what: string, size: number, ms: number) =>
-    ({ what, input: `${size} keys`, size, ms, baseline: 'etcd', baselineMs: size / 10 }) as const;
-  const rows = [row('linear', 10, 1), row('steep', 10, 4), row('linear', 100, 11), row('steep', 100, 60)];
+  const row = (what: string, size: number, ms: number, addedMiB = 1) =>
+    ({ what, input: `${size} keys`, size, ms, addedMiB, baseline: 'etcd', baselineMs: size / 10 }) as const;
+  const rows = [
+    row('linear', 10, 1),
+    row('steep', 10, 4),
+    row('linear', 100, 11, 100),
+    row('steep', 100, 60, 320),
+  ];
   expect(rankedTable(rows).split('\n')[1]).toMatch(/^steep +100 keys +6\.0/);
   expect(resultsOf(rows).map(({ value, target }) => [value, target])).toEqual([
     [15, 12],
-    [1, 0],
+    [20, 12],
+    [2, 0],
     [1, 0],
   ]);
 });

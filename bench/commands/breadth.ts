@@ -11,7 +11,7 @@ import { Stage } from '../breadth/stage.ts';
 import type { Caller } from '../calls/call.ts';
 import { type InterfaceName, openCaller, supports } from '../calls/callers.ts';
 import { openValkey } from '../calls/valkey.ts';
-import { untilIdle } from '../profiling/server-usage.ts';
+import { peak, untilIdle, withMemory } from '../profiling/server-usage.ts';
 import { median } from '../report/median.ts';
 import { alternating } from '../report/rounds.ts';
 import { Scorecard } from '../report/scorecard.ts';
@@ -92,6 +92,7 @@ async function measureCliStart(testbed: Testbed): Promise<Row | undefined> {
     input: describeInput(get.sizes, get.sizes.small),
     size: 1,
     ms,
+    addedMiB: 0,
     baseline: 'start of Node.js',
     baselineMs,
   };
@@ -141,18 +142,25 @@ async function measureFeature(
     );
   const text = describeInput(sizes, input);
   const title = [name, bucket, text].filter(Boolean).join(', ');
-  const times = await mediansOf(
-    testbed,
-    title,
-    timers,
-    isSmall ? options.rounds : Math.ceil(options.rounds / 4),
+  const rounds = isSmall ? options.rounds : Math.ceil(options.rounds / 4);
+  const [times, samples] = await withMemory(kindred.cluster, mediansOf(testbed, title, timers, rounds));
+  const addedMiB = Math.max(
+    ...samples.map((ofNode) => peak(ofNode, 'anonymousMiB') - (ofNode[0]?.anonymousMiB ?? 0)),
   );
   const rows = clients.flatMap((client, at): Row[] => {
     const baseline = baselines[at] as string;
     const [ms, baselineMs] = [times.get(client), times.get(baseline)];
     if (ms === undefined || baselineMs === undefined) return [];
     const size = input[sizes.growth?.of ?? 'count'];
-    const row = { what: `${name}, ${bucket}, ${client}`, input: text, size, ms, baseline, baselineMs };
+    const row = {
+      what: `${name}, ${bucket}, ${client}`,
+      input: text,
+      size,
+      ms,
+      addedMiB,
+      baseline,
+      baselineMs,
+    };
     if (client !== 'cli' || call === 'notify') return [row];
     return [{ ...row, baseline: `${baseline} + start`, baselineMs: baselineMs + cliStartMs }];
   });

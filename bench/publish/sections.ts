@@ -1,5 +1,6 @@
 /** Turns the saved results into the table of each section of the performance page. The page lists the commands that produce them. */
 
+import type { CassandraRow } from '../commands/cassandra.ts';
 import { bucketTypes, type Comparison, workloads } from '../commands/coordination.ts';
 import type { NodesPoint } from '../commands/nodes.ts';
 import type { ScaleOptions } from '../commands/scale.ts';
@@ -23,6 +24,16 @@ const comparedWithEtcd: Section = (run) => [
     String(row.clients),
     whole(row.etcdPerSecond),
     ...bucketTypes.map((bucket) => ratioCell(row.timesEtcd[bucket])),
+  ]),
+];
+
+const comparedWithCassandra: Section = (run) => [
+  ['Workload', 'Callers', 'Cassandra per second', 'Default bucket', 'Last-write-wins'],
+  ...(run as SavedRun<{ figures: readonly CassandraRow[] }>).figures.map((row) => [
+    row.title,
+    String(row.callers),
+    whole(row.cassandraPerSecond),
+    ...row.ratios.map(withMargin),
   ]),
 ];
 
@@ -87,6 +98,7 @@ const faults: Section = (run) =>
 /** The keys are the page's headings. */
 export const sections: Readonly<Record<string, Section>> = {
   'Compared with etcd': comparedWithEtcd,
+  'Compared with Cassandra': comparedWithCassandra,
   'Puts through a generated stub': stubs,
   'Transactions on five nodes': fiveNodes,
   Latency: latency,

@@ -15,7 +15,7 @@ import type { Cluster } from '../targets/cluster.ts';
 import type { CommandLine } from './install.ts';
 import type { ClientJob, ClientResult, Timeline } from './typescript/main.ts';
 
-/** Only the Go program supports direct routing, a shared pipeline and stubs. */
+/** Only the Go program supports direct routing, a shared pipeline, stubs and Cassandra. */
 export type StoreName =
   | 'kindred'
   | 'kindred-routed'
@@ -24,7 +24,8 @@ export type StoreName =
   | 'kindred-pipeline'
   | 'kindred-stub'
   | 'etcd-stub'
-  | 'etcd';
+  | 'etcd'
+  | 'cassandra';
 
 export interface Job extends Omit<ClientJob, 'keyPrefix'> {
   /** The size of the values that the bucket was filled with, which selects the keys. Defaults to `storedValueBytes`. */

@@ -13,7 +13,7 @@ import { installOrThrow } from './install.ts';
 import { LoadProgram, type StoreName, storedValueBytes } from './load-program.ts';
 
 export interface Side extends Disposable {
-  /** `this checkout`, `etcd` or a commit. */
+  /** `this checkout`, a commit or another store. */
   readonly name: string;
   readonly cluster: Cluster;
   readonly program: LoadProgram;
@@ -63,7 +63,12 @@ export async function etcdSide(session: Session, keys: number): Promise<Side | u
   return await sideOf('etcd', 'etcd', cluster);
 }
 
-async function sideOf(name: string, store: StoreName, cluster: Cluster, probes?: WorkProbes): Promise<Side> {
+export async function sideOf(
+  name: string,
+  store: StoreName,
+  cluster: Cluster,
+  probes?: WorkProbes,
+): Promise<Side> {
   const program = new LoadProgram(await installOrThrow('go'), store, cluster);
   return { name, cluster, program, probes, [Symbol.dispose]: () => program[Symbol.dispose]() };
 }

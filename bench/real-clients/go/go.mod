@@ -3,6 +3,7 @@ module github.com/kindred-db/kindred/bench/real-clients/go
 go 1.26.0
 
 require (
+	github.com/apache/cassandra-gocql-driver/v2 v2.2.0
 	github.com/kindred-db/kindred/clients/go v0.0.0-00010101000000-000000000000
 	go.etcd.io/etcd/api/v3 v3.7.5
 	go.etcd.io/etcd/client/v3 v3.7.5
@@ -24,6 +25,7 @@ require (
 	golang.org/x/text v0.44.0 // indirect
 	google.golang.org/genproto/googleapis/api v0.0.0-20260817212433-ac3dfec99bb1 // indirect
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20260817212433-ac3dfec99bb1 // indirect
+	gopkg.in/inf.v0 v0.9.1 // indirect
 )
 
 replace github.com/kindred-db/kindred/clients/go => ../../../clients/go
