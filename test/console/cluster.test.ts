@@ -249,6 +249,7 @@ test('previews and applies a plan that adds a waiting node', async () => {
   expect(await page.getByLabel('Weight of n4').inputValue()).toBe('2');
   expect(applied).toBe(0);
   await press('Preview');
+  await preview.waitFor();
   // A frozen node is as silent as one that is slow to start.
   joiner.signal('SIGSTOP');
   try {

@@ -207,12 +207,21 @@ test('a scan stops at 200 keys, and resumes without repeating any', async () => 
 
   // This route never responds, so the scan is still running when the user stops it.
   await tab.page.route('**/Scan', () => {});
+  // Firefox reports no event for an intercepted request that fails, so the page watches its own call.
+  await tab.page.evaluate(`{
+    const send = fetch;
+    window.fetch = (url, options) => {
+      const response = send(url, options);
+      if (String(url).endsWith('/Scan')) window.isScanAborted = response.catch(() => options.signal.aborted);
+      return response;
+    };
+    undefined;
+  }`);
   const requested = tab.page.waitForRequest('**/Scan');
   await click(tab.page, 'Scan');
   await requested;
-  const canceled = tab.page.waitForEvent('requestfailed', (request) => request.url().endsWith('/Scan'));
   await click(tab.page, 'Stop');
-  await canceled;
+  expect(await tab.page.evaluate('isScanAborted')).toBe(true);
   await tab.page.getByRole('button', { name: 'Resume' }).waitFor();
   expect(tab.errors).toEqual([]);
 });
