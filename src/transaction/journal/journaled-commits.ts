@@ -77,7 +77,8 @@ export class JournaledCommits {
   ): Promise<Exclude<JournalResult, 'overloaded'>> | undefined {
     const { owners, leaders } = this.#deps;
     const { mark, requestBytes } = transaction;
-    if (mark === undefined || mark.isRetry || requestBytes > journaledBytesMax) return undefined;
+    if (mark === undefined || mark.isRetry) return undefined;
+    if (requestBytes > journaledBytesMax * transaction.keys.length) return undefined;
     // A receipt could be collected with its key's tombstone while a retry still needs it.
     if (this.#deps.config.tombstones.graceMs < retryWindowMs) return undefined;
     if (!owners.areNamed) return undefined;

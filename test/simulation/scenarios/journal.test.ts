@@ -358,12 +358,35 @@ async function loseResponses(...requests: readonly object[]) {
   return await responses;
 }
 
-test('a first transaction returns its revisions although its leader dies before it responds', async () => {
+test.for([
+  ['a generated ID', first],
+  ['no ID', both],
+] as const)(
+  'a transaction with %s returns its revisions although its leader dies before it responds',
+  async ([, request]) => {
+    await start();
+    const [response] = await loseResponses(request);
+    const revisions = await revisionsOf(third);
+    expect(response).toMatchObject({ value: { applied: true, replayed: false, revisions } });
+    expect(await read(third)).toEqual(['2', '2']);
+  },
+);
+
+test('equal transactions without a request ID each commit in one round', async () => {
   await start();
-  const [response] = await loseResponses(first);
-  const revisions = await revisionsOf(third);
-  expect(response).toMatchObject({ value: { applied: true, replayed: false, revisions } });
-  expect(await read(third)).toEqual(['2', '2']);
+  await Promise.all(names(5).map(() => second.keyValue.transact(both)));
+  expect([journaledBy(second), await read(third)]).toEqual([5, ['5', '5']]);
+});
+
+test('a transaction commits in one round up to 4 KiB per key', async () => {
+  await start();
+  const puts = (prefix: string, bytes: number) => ({
+    mutations: names(100).map((name) => put(prefix + name, 'x'.repeat(bytes))),
+  });
+  expect(await second.keyValue.transact(puts('small', 4_000))).toMatchObject({ applied: true });
+  expect(journaledBy(second)).toBe(1);
+  expect(await second.keyValue.transact(puts('large', 4_100))).toMatchObject({ applied: true });
+  expect(journaledBy(second)).toBe(1);
 });
 
 test('a first transaction whose revisions were overwritten and lost with its leader has an unknown outcome', async () => {
