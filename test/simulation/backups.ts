@@ -10,7 +10,7 @@ import { WriteOutcome } from '../../src/gen/kindred/v1/types.ts';
 import { backupProblem, type FinishedBackup, type PairWrite } from '../checkers/backups-are-whole.ts';
 import type { Violation } from '../checkers/history.ts';
 import { exportedValues } from '../support/exported-values.ts';
-import { add, put, remove, withGeneratedId } from '../support/transaction-parts.ts';
+import { add, put, remove, withGeneratedId, withId } from '../support/transaction-parts.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
 import { callOptions, FeatureClient, keyIn } from './feature-client.ts';
 import { placedNames } from './key-names.ts';
@@ -217,7 +217,7 @@ export class Backups {
     }
     return TransactRequest.create({
       mutations,
-      ...(++this.#requests % 3 > 0 && withGeneratedId(this.#requests)),
+      ...(++this.#requests % 3 > 0 ? withGeneratedId : withId)(this.#requests),
     });
   }
 }

@@ -100,6 +100,7 @@ export class TransactionCalls {
   }
 
   async send(node: ClientConnection, write: Write, timeoutMs: number): Promise<void> {
+    if (!maySend(write)) return;
     const result = await this.#call(node, write, { timeoutMs });
     if (result.kind === 'failed') {
       const { writeOutcome, reason } = result.detail ?? {};
@@ -237,8 +238,19 @@ interface WriteResponse {
   readonly report?: { readonly replayed: boolean } | undefined;
 }
 
+function lacksId({ id, kind }: Write): boolean {
+  return kind === 'transaction' && id % 7 === 0 && !collidingIds.includes(id);
+}
+
+/** A transaction without a request ID can be sent again only if no attempt may have been applied. */
+export function maySend(write: Write): boolean {
+  return !lacksId(write) || write.sends === write.rejections;
+}
+
 /** Most transactions have a generated ID. Every other retry of those comes from a caller that has taken the ID from an error. */
-function optionsOf({ id, kind, sends }: Write): Pick<WriteOptions, 'requestId'> & { retry?: boolean } {
+function optionsOf(write: Write): Partial<Pick<WriteOptions, 'requestId' | 'retry'>> {
+  const { id, kind, sends } = write;
+  if (lacksId(write)) return {};
   if (kind === 'single' || id % 5 === 0 || collidingIds.includes(id))
     return { ...withId(id).options, retry: sends > 0 };
   const { options } = withGeneratedId(id, sends > 0);

@@ -11,7 +11,7 @@ import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { collidingIds } from '../support/transaction-parts.ts';
 import { allKeys, type DrawnOperation, dataKeys, drawOperation } from '../workload/transaction-draw.ts';
 import { isLinearizable } from './plan/seed-plan.ts';
-import { contentOf, nameOf, range, TransactionCalls, type Write } from './transaction-calls.ts';
+import { contentOf, maySend, nameOf, range, TransactionCalls, type Write } from './transaction-calls.ts';
 import type { WatchersDependencies } from './watchers.ts';
 import type { ClientConnection } from './world/client-connection.ts';
 
@@ -177,7 +177,7 @@ export class Transactors {
     const send = (): Promise<void> => this.#calls.send(node(), write, random.pick([300, 1_500, 5_000]));
     for (;;) {
       await Promise.all(write.kind === 'transaction' && random.percent(10) ? [send(), send()] : [send()]);
-      if (write.first !== undefined || write.isForgotten) return;
+      if (write.first !== undefined || write.isForgotten || !maySend(write)) return;
       await this.#sleep(random.between(10, 300));
       if (acceptsRejection && write.sends === write.rejections) return;
     }

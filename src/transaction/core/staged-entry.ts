@@ -58,7 +58,7 @@ export interface Decided {
   readonly valueBytes: number;
 }
 
-/** The limit on a key's value, and on a request's bytes per key. An entry writes each value a second time. */
+/** The limit on a key's value, and on its share of a request. An entry writes each value a second time. */
 export const journaledBytesMax = 4_096;
 const entryKeysMax = 256;
 

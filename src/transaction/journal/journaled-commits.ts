@@ -76,9 +76,8 @@ export class JournaledCommits {
     onProposed: OnProposed,
   ): Promise<Exclude<JournalResult, 'overloaded'>> | undefined {
     const { owners, leaders } = this.#deps;
-    const { mark, requestBytes } = transaction;
-    if (mark === undefined || mark.isRetry) return undefined;
-    if (requestBytes > journaledBytesMax * transaction.keys.length) return undefined;
+    const { mark } = transaction;
+    if (mark === undefined || mark.isRetry || hasLargeKey(transaction)) return undefined;
     // A receipt could be collected with its key's tombstone while a retry still needs it.
     if (this.#deps.config.tombstones.graceMs < retryWindowMs) return undefined;
     if (!owners.areNamed) return undefined;
@@ -266,6 +265,13 @@ export class JournaledCommits {
 /** No new entry starts while the acceptors are changing. See `entryGroups` for the size. */
 function storesEntries(groups: Leadership['groups']): boolean {
   return groups.length === 1 && (groups[0]?.length ?? 0) % 2 === 1;
+}
+
+/** Only the number of keys bounds an entry, so every key's share of the request must be small. */
+function hasLargeKey({ keys, requestBytes }: Transaction): boolean {
+  return (
+    requestBytes > journaledBytesMax && keys.some(({ plan }) => plan.encode().length > journaledBytesMax)
+  );
 }
 
 function isUnread({ led }: UsedKey): boolean {

@@ -378,14 +378,13 @@ test('equal transactions without a request ID each commit in one round', async (
   expect([journaledBy(second), await read(third)]).toEqual([5, ['5', '5']]);
 });
 
-test('a transaction commits in one round up to 4 KiB per key', async () => {
+test('a transaction commits in one round unless one of its keys takes over 4 KiB', async () => {
   await start();
-  const puts = (prefix: string, bytes: number) => ({
-    mutations: names(100).map((name) => put(prefix + name, 'x'.repeat(bytes))),
-  });
-  expect(await second.keyValue.transact(puts('small', 4_000))).toMatchObject({ applied: true });
+  const small = (prefix: string) => names(99).map((name) => put(prefix + name, 'x'.repeat(3_000)));
+  expect(await second.keyValue.transact({ mutations: small('a') })).toMatchObject({ applied: true });
   expect(journaledBy(second)).toBe(1);
-  expect(await second.keyValue.transact(puts('large', 4_100))).toMatchObject({ applied: true });
+  const mutations = [...small('b'), put('large', 'x'.repeat(4_100))];
+  expect(await second.keyValue.transact({ mutations })).toMatchObject({ applied: true });
   expect(journaledBy(second)).toBe(1);
 });
 

@@ -10,6 +10,7 @@ import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { add, atLeast, bank, key } from '../../support/transaction-parts.ts';
 import type { PeerCall } from './harness/peer-traffic.ts';
 import { names, textOf, valuesOf } from './harness/requests.ts';
+import { twoPhaseOnly } from './harness/settings.ts';
 import { type ClusterOptions, SimulatedCluster } from './harness/simulated-cluster.ts';
 
 let cluster: SimulatedCluster;
@@ -22,7 +23,11 @@ const notApplied = { detail: { writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPL
 const overloaded = { detail: { ...notApplied.detail, reason: ErrorReason.ERROR_REASON_NODE_OVERLOADED } };
 
 async function start(options?: ClusterOptions): Promise<void> {
-  cluster = await SimulatedCluster.start({ buckets: [bank], ...options });
+  cluster = await SimulatedCluster.start({
+    buckets: [bank],
+    ...options,
+    settings: { ...twoPhaseOnly, ...options?.settings },
+  });
   // This elects the leaders of all partitions.
   await cluster.eventually(() =>
     cluster.anyNode.keyValue.transact({ mutations: names(40).map((name) => add(name, 0)) }),

@@ -17,6 +17,7 @@ import {
   withId,
 } from '../../support/transaction-parts.ts';
 import { names, ttl, valuesOf } from './harness/requests.ts';
+import { twoPhaseOnly } from './harness/settings.ts';
 import { SimulatedCluster } from './harness/simulated-cluster.ts';
 
 let cluster: SimulatedCluster;
@@ -41,7 +42,7 @@ async function fill(level: DiskLevel, id: string): Promise<void> {
 }
 
 beforeEach(async () => {
-  cluster = await SimulatedCluster.start({ buckets: [bank] });
+  cluster = await SimulatedCluster.start({ buckets: [bank], settings: twoPhaseOnly });
 });
 
 test('a transaction that has only checks writes nothing, and its retry is another read', async () => {

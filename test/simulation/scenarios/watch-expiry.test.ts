@@ -3,7 +3,7 @@
 import { beforeEach, expect, test } from 'vitest';
 import { KeyStep } from '../../../src/gen/kindred/peer/v1/transaction.ts';
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
-import { bank, check, key, put } from '../../support/transaction-parts.ts';
+import { bank, check, key, put, withId } from '../../support/transaction-parts.ts';
 import { OpenWatch, rangeOf } from './harness/open-watch.ts';
 import { increment, keyOf, names, textOf, ttl } from './harness/requests.ts';
 import { noAntiEntropy } from './harness/settings.ts';
@@ -144,7 +144,7 @@ test('a watch reports a transaction whose coordinator dies right after the commi
       call.value.key.length > 0 &&
       KeyStep.decode(call.value.operation).step?.$case === 'resolve',
   );
-  await via(coordinator).transact({ mutations: keys.map((name) => put(name, 'new')) });
+  await via(coordinator).transact({ mutations: keys.map((name) => put(name, 'new')), ...withId(1) });
   await cluster.until(held.hasCaught);
   await cluster.kill(coordinator);
   await cluster.advance(5_000);

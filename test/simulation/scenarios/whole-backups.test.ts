@@ -13,7 +13,7 @@ import { exportedValues } from '../../support/exported-values.ts';
 import { bank, key, put, remove } from '../../support/transaction-parts.ts';
 import type { HeldCalls, PeerCall } from './harness/peer-traffic.ts';
 import { at, collect, names, textOf, ttl } from './harness/requests.ts';
-import { noAntiEntropy } from './harness/settings.ts';
+import { noAntiEntropy, twoPhaseOnly } from './harness/settings.ts';
 import { partitions, SimulatedCluster } from './harness/simulated-cluster.ts';
 import type { SimulatedNode } from './harness/simulated-node.ts';
 
@@ -35,7 +35,11 @@ let laggard: SimulatedNode;
 let exporter: SimulatedNode;
 
 beforeEach(async () => {
-  cluster = await SimulatedCluster.start({ nodes: 4, buckets: [bank], settings: noAntiEntropy });
+  cluster = await SimulatedCluster.start({
+    nodes: 4,
+    buckets: [bank],
+    settings: { ...noAntiEntropy, ...twoPhaseOnly },
+  });
   const placeOf = (name: string) =>
     partitionOf(tokenOf(hash64, recordKeyOf(bank.name, Buffer.from(name))), partitions);
   keys = names(200)

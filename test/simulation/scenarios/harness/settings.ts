@@ -13,3 +13,6 @@ export const noAntiEntropy: Settings = { anti_entropy: { enabled: false } };
 
 /** The shortest tombstone grace period that a node accepts with the request timeout of scenarios. */
 export const shortGrace: Settings = { tombstones: { grace_ms: 15_000 }, hints: { age_ms_max: 3_000 } };
+
+/** With a grace period under the retry window of ten minutes, no transaction commits through the journal. */
+export const twoPhaseOnly: Settings = { tombstones: { grace_ms: 540_000 }, hints: { age_ms_max: 120_000 } };
