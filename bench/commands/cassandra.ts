@@ -2,7 +2,7 @@
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type Figures, uniformJob } from '../real-clients/load-program.ts';
+import { uniformJob } from '../real-clients/load-program.ts';
 import { kindredSide, type Side, sideOf } from '../real-clients/sides.ts';
 import { whole } from '../report/format.ts';
 import { median } from '../report/median.ts';
@@ -56,7 +56,7 @@ export async function runCassandra(session: Session, options: CassandraOptions):
         const job = uniformJob(directory, { keys, bucket, seconds: options.seconds, putPercent });
         return side.program.run({ ...job, callers });
       });
-      const [theirs, ...ours] = runs as [Figures[], ...Figures[][]];
+      const [theirs = [], ...ours] = runs;
       const ratios = ours.map((run) => pairedRatioOf('perSecond', run, theirs));
       for (const [at, { value, detail }] of ratios.entries())
         card.add(atLeast(`${what}, ${buckets[at]}: rate / Cassandra`, value, ratioMin, detail));

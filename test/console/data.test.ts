@@ -172,6 +172,8 @@ test('the first view has every top folder and key group, and follows changes to 
 
 test('uploads and downloads a binary value of the maximum size, without a text area', async () => {
   const buffer = Buffer.alloc(2 ** 20, Uint8Array.of(0xff, 0, 13, 10, 7));
+  // Playwright intercepts file dialogs only while it has a listener, and a click could overtake a new listener in Firefox.
+  page.on('filechooser', () => {});
   const upload = async (content: Buffer): Promise<void> => {
     const [chooser] = await Promise.all([page.waitForEvent('filechooser'), button('Upload a file').click()]);
     await chooser.setFiles({ name: 'logo.png', mimeType: 'image/png', buffer: content });
