@@ -1,14 +1,18 @@
 /** Drives the console in Chromium, or in Firefox if `CONSOLE_BROWSER` is `firefox`. A tab records every browser console error, so that tests can require that there are none. */
 
-import { existsSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { AxeBuilder } from '@axe-core/playwright';
 import { type Browser, type BrowserContextOptions, chromium, type Page } from 'playwright-core';
+import { until } from '../support/clusters/until.ts';
 
 export const isFirefox: boolean = process.env['CONSOLE_BROWSER'] === 'firefox';
 const [name, variable, usualPath] = isFirefox
   ? ['Firefox', 'FIREFOX', '/usr/bin/firefox-esr']
   : ['Chromium', 'CHROMIUM', '/usr/bin/chromium'];
 const executablePath = process.env[variable] ?? usualPath;
+const downloadFolders = new WeakMap<Browser, string>();
 
 /** The flags that make a node serve the console. */
 export const consoleFlags: readonly string[] = ['--set', 'http.api=true', '--set', 'http.console=true'];
@@ -37,7 +41,15 @@ async function launchFirefox(): Promise<Browser> {
   const driver = new URL('../../node_modules/.cache/playwright-esr/index.mjs', import.meta.url);
   const { firefox } = (await import(driver.href)) as typeof import('playwright-core');
   const firefoxUserPrefs = { 'ui.prefersReducedMotion': 1 };
-  return await firefox.launch({ executablePath, channel: 'moz-firefox', firefoxUserPrefs });
+  const downloadsPath = mkdtempSync(join(tmpdir(), 'kindred-downloads-'));
+  const browser = await firefox.launch({
+    executablePath,
+    channel: 'moz-firefox',
+    firefoxUserPrefs,
+    downloadsPath,
+  });
+  downloadFolders.set(browser, downloadsPath);
+  return browser.on('disconnected', () => rmSync(downloadsPath, { recursive: true, force: true }));
 }
 
 /** Over BiDi, Playwright's `fill` assigns the value of a field, which React doesn't take for input. This makes it type instead. */
@@ -97,6 +109,24 @@ async function violationsOf(page: Page): Promise<string[]> {
     }
   }
   return found;
+}
+
+/** Runs an action that must be the browser's first download, and returns the file. It must not be empty. */
+export async function downloadOf(
+  page: Page,
+  action: () => Promise<unknown>,
+): Promise<{ readonly name: string; readonly content: Buffer }> {
+  const folder = downloadFolders.get(page.context().browser() as Browser);
+  if (folder === undefined) {
+    const [download] = await Promise.all([page.waitForEvent('download'), action()]);
+    return { name: download.suggestedFilename(), content: readFileSync(await download.path()) };
+  }
+  // Playwright drops Firefox's events for a blob. Firefox writes a .part file, and then renames it over an empty one.
+  await action();
+  const isSaved = (name: string): boolean => !name.endsWith('.part') && statSync(join(folder, name)).size > 0;
+  await until(async () => readdirSync(folder).some(isSaved));
+  const name = readdirSync(folder).find(isSaved) as string;
+  return { name, content: readFileSync(join(folder, name)) };
 }
 
 /** Runs an action that must open one of the browser's own prompts, and responds to that prompt. */

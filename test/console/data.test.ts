@@ -5,7 +5,6 @@
  */
 
 import { execFile } from 'node:child_process';
-import { readFile } from 'node:fs/promises';
 import { promisify } from 'node:util';
 import { createClient } from 'nice-grpc';
 import type { Browser, Locator, Page, Route } from 'playwright-core';
@@ -14,7 +13,15 @@ import { ClusterServiceDefinition } from '../../src/gen/kindred/v1/cluster.ts';
 import { OperationServiceDefinition, StartDeleteRequest } from '../../src/gen/kindred/v1/operation.ts';
 import type { Key } from '../../src/gen/kindred/v1/types.ts';
 import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
-import { consoleFlags, isFirefox, launchBrowser, openTab, respondToPrompt, type Tab } from './browser.ts';
+import {
+  consoleFlags,
+  downloadOf,
+  isFirefox,
+  launchBrowser,
+  openTab,
+  respondToPrompt,
+  type Tab,
+} from './browser.ts';
 
 let cluster: RealCluster;
 let node: RealNode;
@@ -172,20 +179,18 @@ test('the first view has every top folder and key group, and follows changes to 
 
 test('uploads and downloads a binary value of the maximum size, without a text area', async () => {
   const buffer = Buffer.alloc(2 ** 20, Uint8Array.of(0xff, 0, 13, 10, 7));
-  // Playwright intercepts file dialogs only while it has a listener, and a click could overtake a new listener in Firefox.
-  page.on('filechooser', () => {});
-  const upload = async (content: Buffer): Promise<void> => {
-    const [chooser] = await Promise.all([page.waitForEvent('filechooser'), button('Upload a file').click()]);
-    await chooser.setFiles({ name: 'logo.png', mimeType: 'image/png', buffer: content });
-  };
+  const file = { name: 'logo.png', mimeType: 'image/png', buffer };
+  const input = page.locator('input[type=file]');
   await open({ prefix: 'files/logo.png' });
   await button('New key').click();
   // The browser sends this event when the user dismisses the file chooser.
-  await page.locator('input[type=file]').dispatchEvent('cancel');
+  await input.dispatchEvent('cancel');
   expect(await page.getByRole('dialog').count()).toBe(1);
-  await upload(Buffer.alloc(buffer.length + 1));
+  const [chooser] = await Promise.all([page.waitForEvent('filechooser'), button('Upload a file').click()]);
+  await chooser.setFiles({ ...file, buffer: Buffer.alloc(buffer.length + 1) });
   await page.getByRole('alert').getByText('at most 1 MiB').waitFor();
-  await upload(buffer);
+  // Under Playwright, Firefox doesn't report a second file chooser for the same input.
+  await input.setInputFiles(file);
   await page.getByText('too large to edit as hex').waitFor();
   expect(await tab.violations()).toEqual([]);
   await submit('Create');
@@ -196,9 +201,8 @@ test('uploads and downloads a binary value of the maximum size, without a text a
   expect(await page.locator('textarea').count()).toBe(0);
   await submit('Save');
   await detail().getByText('image/apng').waitFor();
-  const [download] = await Promise.all([page.waitForEvent('download'), button('Download').click()]);
-  expect(download.suggestedFilename()).toBe('files_logo.png');
-  expect((await readFile(await download.path())).equals(buffer)).toBe(true);
+  const { name, content } = await downloadOf(page, () => button('Download').click());
+  expect([name, content.equals(buffer)]).toEqual(['files_logo.png', true]);
 });
 
 test('deletes by prefix after a count and a confirmation, and only within the chosen group', async () => {
