@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { root, runCommand } from '../../tools/command.ts';
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
+import { until } from '../support/clusters/until.ts';
 import { type CommandResult, runCommandLine } from '../support/fakes/scripted-node.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'kindred-repository-'));
@@ -98,9 +99,8 @@ test("each backup restores the source's export into a cluster with another parti
       await succeed(address, 'delete user/1', 'put user/2 v2', 'put user/3 other --blind add-sibling');
       await succeed(address, 'update visits --count 3', 'delete k1 --group cart/1', 'touch user/4 --ttl 1d');
       await cluster.deleteBucket({ name: 'again' });
-      await expect
-        .poll(() => create('again', 'last-write-wins').then(() => 'created', String))
-        .toBe('created');
+      // The name stays reserved for over half a minute, until no write to the old bucket can be in flight.
+      await until(() => create('again', 'last-write-wins').then(() => true), 240_000);
       await succeed(address, 'put new 2 -b again', 'put balance 7 -b ledger');
     },
   ];

@@ -178,7 +178,8 @@ async function runPhases(steps: readonly Step[], commit: string): Promise<StepRe
     if (interruption.signal.aborted) return;
     saveResult(folder, { ...result, commit: earlier?.commit ?? commit, isModified });
     results.push(result);
-    console.log(resultLine(result));
+    // A run that is cut off by a time limit never prints its summary.
+    console.log([resultLine(result), ...failedTests(result)].join('\n'));
   };
   for (const phase of phases) {
     const ofPhase = steps.filter((step) => step.phase === phase);
