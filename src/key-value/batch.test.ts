@@ -120,3 +120,23 @@ test('a batch has bounded concurrency and stops when the client disconnects', as
   expect(most).toBe(64);
   expect(port.coordination.reads).toBeLessThan(500);
 });
+
+test.for([
+  { returnPrevious: false, rounds: [32, 64, 128, 256, 256] },
+  { returnPrevious: true, rounds: [16, 32, 64, 64] },
+])('a batch of puts with returnPrevious $returnPrevious runs $rounds at once', async (row) => {
+  const { returnPrevious, rounds } = row;
+  const held: (() => void)[] = [];
+  port.coordination.before = async (_, kind) => {
+    if (kind === 'write') await new Promise<void>((resolve) => held.push(resolve));
+  };
+  const put = (n: number) => ({ key: { key: Buffer.from(`k${n}`) }, value: text('v'), returnPrevious });
+  const length = rounds.reduce((sum, count) => sum + count);
+  const mutations = Array.from({ length }, (_, n) => ({ op: { $case: 'put' as const, value: put(n) } }));
+  const results = Array.fromAsync(clients.keyValue.batchWrite({ mutations }));
+  for (const expected of rounds) {
+    await expect.poll(() => held.length).toBe(expected);
+    for (const resume of held.splice(0)) resume();
+  }
+  expect((await results).filter(({ status }) => status === undefined)).toHaveLength(length);
+});

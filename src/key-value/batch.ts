@@ -30,7 +30,7 @@ export async function batchGet(
       'cannot be used in a batch because a context belongs to a single key; use Get instead',
     );
   }
-  await runBatch(call, keys.length, async (index) => {
+  await runBatch(call, keys.length, anyResponses, async (index) => {
     const op = { $case: 'get', value: { key: keys[index], options } } as const;
     const how = fromClient(call, `keys[${index}]`);
     const { status, result } = await operations.execute({ id: index, op, timeout: undefined }, how);
@@ -52,7 +52,8 @@ export async function batchWrite(
     throw tooLarge('mutations', call.requestBytes, limits.batchBytesMax);
   }
   requestIdOf(request.options?.requestId, 'options.request_id');
-  await runBatch(call, length, async (index) => {
+  const concurrency = request.mutations.some(returnsValue) ? anyResponses : smallResponses;
+  await runBatch(call, length, concurrency, async (index) => {
     const op = mutationOf(request, index);
     if (op === undefined) {
       const { failure } = invalid(`mutations[${index}].op`, `is required; set one of ${oneOf(mutations)}`);
@@ -71,20 +72,32 @@ function checkItems(count: number, max: number, field: string): void {
   if (count > max) throw tooLarge(field, count, max, 'items');
 }
 
-const concurrencyMax = 64;
-/** A batch starts at this low concurrency because response sizes are unknown. The concurrency grows by one per response. */
-const concurrencyFirst = 16;
+function returnsValue({ op }: Mutation): boolean {
+  return op?.$case === 'update' || op?.value.returnCurrent === true || op?.value.returnPrevious === true;
+}
+
+/** How many items run at once. The number grows by one per response. */
+interface Concurrency {
+  readonly first: number;
+  readonly max: number;
+}
+
+/** A batch starts slowly if the sizes of its responses are unknown. */
+const anyResponses: Concurrency = { first: 16, max: 64 };
+/** Writes that start together share their frames and fsyncs. */
+const smallResponses: Concurrency = { first: 32, max: 256 };
 
 /** Runs `item` for each index below `count`. Pauses while the client reads slowly, and stops if it disconnects. */
 function runBatch<Response>(
   call: StreamingCall<Response>,
   count: number,
+  { first, max }: Concurrency,
   item: (index: number) => Promise<Response>,
 ): Promise<void> {
   return new Promise((resolve, reject) => {
     let next = 0;
     let running = 0;
-    let concurrency = concurrencyFirst;
+    let concurrency = first;
     let blocked = false;
     const advance = (): void => {
       while (next < count && !call.cancelled && !blocked && running < concurrency) {
@@ -97,7 +110,7 @@ function runBatch<Response>(
     };
     const finished = (response: Response): void => {
       running--;
-      if (concurrency < concurrencyMax) concurrency++;
+      if (concurrency < max) concurrency++;
       const room = call.send(response);
       if (room !== undefined && !blocked) {
         blocked = true;
