@@ -367,7 +367,7 @@ describe('CRDTs', () => {
   });
 });
 
-test('the JSON of a large value is complete, and HEAD reports its length', async () => {
+test('the JSON of a large value is complete, and HEAD and HTTP/1.0 report its length', async () => {
   const value = `a${'😀'.repeat(20_000)}${'\0"\\\né'.repeat(20_000)}`;
   for (const body of [value, 'small']) await send('PUT', 'default/escaped?blind=add-sibling', body);
   const text = await (await get('default/escaped')).text();
@@ -375,6 +375,9 @@ test('the JSON of a large value is complete, and HEAD reports its length', async
   expect(json.versions.map((version) => version.value).sort()).toEqual([value, 'small']);
   expect(text).toBe(`${JSON.stringify(json)}\n`);
   expect(header(await send('HEAD', 'default/escaped'), 'content-length')).toBe(`${Buffer.byteLength(text)}`);
+  const url = `${origin}/v1/buckets/default/keys/escaped`;
+  const { stdout } = await promisify(execFile)('curl', ['--silent', '--include', '--http1.0', url]);
+  expect(stdout).toContain(`Content-Length: ${Buffer.byteLength(text)}\r\n`);
 });
 
 describe('lists', () => {

@@ -43,9 +43,9 @@ export async function sendJson(
     response.writeHead(status, headers).end(body);
     return;
   }
-  let bytes = 1;
-  for (const piece of jsonPieces(json)) bytes += Buffer.byteLength(piece);
-  headers['Content-Length'] = bytes;
+  // Measuring a large body takes as long as writing it. HTTP/1.0 has no chunks, so only a length reveals a truncated body.
+  if (request.method === 'HEAD' || request.httpVersion === '1.0')
+    headers['Content-Length'] = jsonPieces(json).reduce((sum, piece) => sum + Buffer.byteLength(piece), 1);
   response.writeHead(status, headers);
   if (request.method !== 'HEAD') await writePieces(exchange, jsonPieces(json));
   response.end('\n');
