@@ -85,14 +85,17 @@ async function measureCliStart(testbed: Testbed): Promise<Row | undefined> {
   ]);
   // Every other row of the CLI depends on this one, so it has no time limit.
   const options = { ...testbed.options, seconds: Number.POSITIVE_INFINITY };
-  const times = await mediansOf({ ...testbed, options }, 'start', timers, Math.max(3, options.rounds));
+  const [times, addedMiB] = await withAddedMemory(
+    testbed.kindred,
+    mediansOf({ ...testbed, options }, 'start', timers, Math.max(3, options.rounds)),
+  );
   const [ms = Number.NaN, baselineMs = Number.NaN] = [times.get('cli'), times.get('Node.js')];
   return {
     what,
     input: describeInput(get.sizes, get.sizes.small),
     size: 1,
     ms,
-    addedMiB: 0,
+    addedMiB,
     baseline: 'start of Node.js',
     baselineMs,
   };
@@ -143,10 +146,7 @@ async function measureFeature(
   const text = describeInput(sizes, input);
   const title = [name, bucket, text].filter(Boolean).join(', ');
   const rounds = isSmall ? options.rounds : Math.ceil(options.rounds / 4);
-  const [times, samples] = await withMemory(kindred.cluster, mediansOf(testbed, title, timers, rounds));
-  const addedMiB = Math.max(
-    ...samples.map((ofNode) => peak(ofNode, 'anonymousMiB') - (ofNode[0]?.anonymousMiB ?? 0)),
-  );
+  const [times, addedMiB] = await withAddedMemory(kindred, mediansOf(testbed, title, timers, rounds));
   const rows = clients.flatMap((client, at): Row[] => {
     const baseline = baselines[at] as string;
     const [ms, baselineMs] = [times.get(client), times.get(baseline)];
@@ -168,6 +168,13 @@ async function measureFeature(
     `${title}: ${rows.map((row) => `${row.what.split(' ').at(-1)} ${ratioOf(row).toFixed(1)}`).join(', ')}`,
   );
   return rows;
+}
+
+/** Also returns the most memory that a node added during the work, in MiB. */
+async function withAddedMemory<Result>({ cluster }: Store, work: Promise<Result>): Promise<[Result, number]> {
+  const [result, samples] = await withMemory(cluster, work);
+  const added = samples.map((ofNode) => peak(ofNode, 'anonymousMiB') - (ofNode[0]?.anonymousMiB ?? 0));
+  return [result, Math.max(...added)];
 }
 
 /** Alternates between the timers. The first half of each one's calls is its warm-up. A timer that fails is reported, and has no median. */
