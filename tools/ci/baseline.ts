@@ -1,15 +1,16 @@
 /**
- * A release job's baseline is a commit that passed it. The gate skips the job's slow tests whose inputs haven't changed since then. Only
- * the runner writes the file, and a checksum exposes any other edit.
+ * A step's baseline is a commit that passed the whole step in a release run. The gate skips the step's tests whose inputs haven't changed
+ * since then. Only the runner writes the file, and a checksum exposes any other edit.
  */
 import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { root, runCommand } from '../command.ts';
+import type { Step } from './step.ts';
 
 export const baselineFile: string = join(root, '.ci/baseline');
 
-/** The commits by job. */
+/** The commits by step. A job's entry applies to those of its steps that have none. */
 export type Baselines = Readonly<Record<string, string>>;
 
 export function baselineText(baselines: Baselines): string {
@@ -23,7 +24,7 @@ export function parseBaselines(text: string): Baselines | undefined {
   return checksum === JSON.parse(baselineText(baselines)).checksum ? baselines : undefined;
 }
 
-function readBaselines(): Baselines {
+export function readBaselines(): Baselines {
   const baselines = parseBaselines(readFileSync(baselineFile, 'utf8'));
   if (baselines === undefined)
     console.error('.ci/baseline was edited by hand, so it is ignored. Restore it from Git.');
@@ -34,7 +35,7 @@ export async function currentCommit(): Promise<string> {
   return (await runCommand('git', ['rev-parse', 'HEAD'])).stdout.trim();
 }
 
-/** Returns true if the working tree isn't the current commit, so that a passing job proves nothing about that commit. */
+/** Returns true if the working tree isn't the current commit, so that a passing step proves nothing about that commit. */
 export async function hasUncommittedChanges(): Promise<boolean> {
   const { exitCode, stdout } = await runCommand('git', [
     'status',
@@ -46,26 +47,19 @@ export async function hasUncommittedChanges(): Promise<boolean> {
   return exitCode !== 0 || stdout !== '';
 }
 
-/** If the job was resumed after a fix, the baseline is the oldest of the tested commits, so that the gate still covers the fix. */
-export async function saveBaseline(job: string, commits: readonly string[]): Promise<void> {
-  const { exitCode, stdout, output } = await runCommand('git', [
-    'merge-base',
-    '--octopus',
-    ...new Set(commits),
-  ]);
-  if (exitCode !== 0) throw new Error(`The tested commits have no common ancestor. ${output}`);
-  writeFileSync(baselineFile, baselineText({ ...readBaselines(), [job]: stdout.trim() }));
-  console.log(
-    `The job ${job} has passed. Commit .ci/baseline, so that the gate can skip its tests of unchanged files.`,
-  );
+export function saveBaseline(step: string, commit: string): void {
+  writeFileSync(baselineFile, baselineText({ ...readBaselines(), [step]: commit }));
 }
 
-/**
- * Returns the files in the working tree that differ from `CI_BASE`, or from the job's baseline if that variable isn't set. Returns undefined
- * if the clone lacks that commit.
- */
-export async function changedFiles(job: string): Promise<readonly string[] | undefined> {
-  const base = process.env['CI_BASE'] || readBaselines()[job];
+export function baselineOf(
+  baselines: Baselines,
+  { name, job }: Pick<Step, 'name' | 'job'>,
+): string | undefined {
+  return baselines[name] ?? baselines[job];
+}
+
+/** Returns the files in the working tree that differ from a commit. Returns undefined if the clone lacks that commit. */
+export async function changedFiles(base: string | undefined): Promise<readonly string[] | undefined> {
   if (base === undefined) return undefined;
   const changed = await runCommand('git', ['diff', '--name-only', '--no-renames', '-z', base, '--']);
   const added = await runCommand('git', ['ls-files', '--others', '--exclude-standard', '-z']);

@@ -6,7 +6,14 @@ import { join, relative } from 'node:path';
 import { Command, InvalidArgumentError } from 'commander';
 import { forEachConcurrently } from '../../src/env/async.ts';
 import { root } from '../command.ts';
-import { changedFiles, currentCommit, hasUncommittedChanges, saveBaseline } from './baseline.ts';
+import {
+  baselineOf,
+  changedFiles,
+  currentCommit,
+  hasUncommittedChanges,
+  readBaselines,
+  saveBaseline,
+} from './baseline.ts';
 import { deleteResult, omissions, readResult, type SavedResult, saveResult } from './results.ts';
 import { logOf, runStep } from './run-step.ts';
 import { gateSteps, installSteps, namedSteps } from './select-steps.ts';
@@ -103,8 +110,12 @@ async function selectSteps(): Promise<readonly Step[]> {
   const steps = tier === 'nightly' ? nightlySteps(seed) : releaseSteps;
   if (!isWholeRun) return namedSteps(steps, program.args);
   if (tier !== 'gate') return steps;
-  const jobs = byJob(steps).map(async ([job, ofJob]) => gateSteps(ofJob, await changedFiles(job)));
-  return (await Promise.all(jobs)).flat();
+  const baselines = readBaselines();
+  const byBase = Map.groupBy(steps, (step) => process.env['CI_BASE'] || baselineOf(baselines, step));
+  const chosen: Step[] = [];
+  for (const [base, ofBase] of byBase) chosen.push(...gateSteps(ofBase, await changedFiles(base)));
+  const order = namesOf(byJob(steps).flatMap(([, ofJob]) => ofJob));
+  return chosen.sort((a, b) => order.indexOf(a.name) - order.indexOf(b.name));
 }
 
 /** Returns the exit code. */
@@ -133,6 +144,8 @@ async function main(): Promise<number> {
 async function runJobs(commit: string): Promise<StepResult[]> {
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => interruption.abort());
   console.log(`Testing commit ${commit}. The logs are in ${relative(root, folder)}.`);
+  if (tier === 'release' && startedModified)
+    console.log('The checkout has uncommitted changes, so .ci/baseline stays the same.');
   if (tier === 'nightly') console.log(`The seed is ${seed}.`);
   if (!resume) for (const { name } of selected) deleteResult(folder, name);
   const remaining = selected.filter((step) => !readResult(folder, step)?.hasPassed);
@@ -149,23 +162,8 @@ async function runJobs(commit: string): Promise<StepResult[]> {
     if (!isWholeRun && !program.args.includes(job)) continue;
     const outcome = results.every(({ hasPassed }) => hasPassed) ? 'passed' : 'failed';
     console.log(`== ${job} ${outcome} in ${Math.round((performance.now() - startedMs) / 1000)} s`);
-    if (tier === 'release') await moveBaseline(job);
   }
   return installs;
-}
-
-/** Does nothing unless all of the job's steps have passed. */
-async function moveBaseline(job: string): Promise<void> {
-  const steps = namedSteps(releaseSteps, [job]);
-  const passed = steps.flatMap((step) => readResult(folder, step) ?? []).filter(({ hasPassed }) => hasPassed);
-  if (passed.length < steps.length) return;
-  if (passed.some(({ isModified }) => isModified))
-    console.log(`The job ${job} ran with uncommitted changes, so its baseline stays the same.`);
-  else
-    await saveBaseline(
-      job,
-      passed.map(({ commit }) => commit),
-    );
 }
 
 async function runPhases(steps: readonly Step[], commit: string): Promise<StepResult[]> {
@@ -176,7 +174,11 @@ async function runPhases(steps: readonly Step[], commit: string): Promise<StepRe
     const isModified = earlier?.isModified === true || startedModified;
     const result = await runStep(step, folder, interruption.signal, earlier && passedFiles(earlier));
     if (interruption.signal.aborted) return;
-    saveResult(folder, { ...result, commit: earlier?.commit ?? commit, isModified });
+    // After a fix and `--resume`, the result keeps the commit of the first attempt, so that the gate still covers the fix.
+    const tested = earlier?.commit ?? commit;
+    saveResult(folder, { ...result, commit: tested, isModified });
+    const needsBaseline = tier === 'release' && step.phase !== 'install' && step.gate !== 'always';
+    if (needsBaseline && result.hasPassed && !isModified) saveBaseline(step.name, tested);
     results.push(result);
     // A run that is cut off by a time limit never prints its summary.
     console.log([resultLine(result), ...failedTests(result)].join('\n'));

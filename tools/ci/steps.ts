@@ -1,5 +1,6 @@
 /** The steps of the release run and of the nightly run. The gate selects its steps from those of the release run. */
 
+import { crc32 } from 'node:zlib';
 import type { Step } from './step.ts';
 import {
   clients,
@@ -73,7 +74,8 @@ function testSteps(group: TestGroup): Step[] {
     job,
     phase: job === 'simulations' ? 'compute' : 'clusters',
     command: npm('test:slow', ...filters, '--maxWorkers=1'),
-    files: filesOf(group).filter((_, index) => index % parts === part),
+    // Each part has its own baseline, so a new file must not move the others.
+    files: filesOf(group).filter((file) => crc32(file) % parts === part),
     isVitest: true,
     needs: [...packages, ...needs],
     gate: typeof group.gate === 'object' ? [...group.gate, ...folders] : group.gate,
