@@ -38,11 +38,12 @@ const conformance = [
 
 /** Long groups come first, so that the steps of a job finish at about the same time. */
 export const testGroups: readonly TestGroup[] = [
+  { name: 'engines', job: 'durability', paths: ['test/acceptance/', 'src/storage/'], gate: [lockFile] },
   {
-    name: 'engines',
+    name: 'full-disks',
     job: 'durability',
-    paths: ['test/acceptance/', 'src/storage/', ...integration('stuck-disk', 'full-disk', 'disk-recovery')],
-    gate: [lockFile],
+    paths: integration('stuck-disk', 'full-disk', 'disk-recovery'),
+    gate: ['src/storage/', 'test/acceptance/', lockFile],
   },
   {
     name: 'damaged-files',
