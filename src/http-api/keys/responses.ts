@@ -44,8 +44,11 @@ export async function sendJson(
     return;
   }
   // Measuring a large body takes as long as writing it. HTTP/1.0 has no chunks, so only a length reveals a truncated body.
-  if (request.method === 'HEAD' || request.httpVersion === '1.0')
-    headers['Content-Length'] = jsonPieces(json).reduce((sum, piece) => sum + Buffer.byteLength(piece), 1);
+  if (request.method === 'HEAD' || request.httpVersion === '1.0') {
+    let bytes = 1;
+    for (const piece of jsonPieces(json)) bytes += Buffer.byteLength(piece);
+    headers['Content-Length'] = bytes;
+  }
   response.writeHead(status, headers);
   if (request.method !== 'HEAD') await writePieces(exchange, jsonPieces(json));
   response.end('\n');
