@@ -14,8 +14,11 @@ const addedBy = (files: readonly string[] | undefined) =>
 
 test.each([
   ['src/main.ts', []],
-  ['src/storage/migration/migrate-store.ts', ['engines', 'damaged-files', 'earlier-releases']],
-  ['src/storage/engines/rocksdb/rocksdb-check.ts', ['engines', 'damaged-files', 'earlier-releases']],
+  ['src/storage/migration/migrate-store.ts', ['engines', 'full-disks', 'damaged-files', 'earlier-releases']],
+  [
+    'src/storage/engines/rocksdb/rocksdb-check.ts',
+    ['engines', 'full-disks', 'damaged-files', 'earlier-releases'],
+  ],
   ['src/replica/held-writes.ts', ['crash-loop']],
   ['src/membership/peers.ts', ['mixed-releases']],
   ['src/peer-link/peer-server.ts', ['mixed-releases']],
